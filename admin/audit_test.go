@@ -37,14 +37,14 @@ func TestAudited(t *testing.T) {
 		SetUser:     func(context.Context, api.UserSet) (api.Change, error) { return api.Change{}, no },
 		RemoveUser:  func(context.Context, string) (api.Change, error) { return api.Change{}, no },
 		ImportUsers: func(context.Context, api.UserImport) (api.UserImportResult, error) { return api.UserImportResult{}, no },
-		ListUsers:   func(context.Context, string) ([]api.User, error) { return nil, nil },
+		ListBans:    func(context.Context) ([]api.Ban, error) { return nil, nil },
 	}}})
 	disabled, roles := true, []string{"a", "b"}
 	ctx := t.Context()
 	_, _ = client.AddUser(ctx, api.UserAdd{Name: "dev1", Password: []byte("very secret"), Roles: []string{"r"}})
 	_, _ = client.SetUser(ctx, api.UserSet{Name: "dev1", Password: []byte("very secret"), Disabled: &disabled, Roles: &roles})
 	_, _ = client.RemoveUser(ctx, "dev1")
-	_, _ = client.ListUsers(ctx, "")
+	_, _ = client.ListBans(ctx)
 	_, _ = client.ImportUsers(ctx, api.UserImport{Users: []api.UserEntry{{Name: "x", Hash: "very secret"}}})
 	actor := fmt.Sprintf("uid %d", os.Getuid())
 	if runtime.GOOS != "linux" {
@@ -88,7 +88,7 @@ func TestAuditedOverTheNetwork(t *testing.T) {
 		{method: "PUT", path: "/v1/nodes/a/drain", body: `{"rate":5}`, cert: &anna},
 		{method: "DELETE", path: "/v1/nodes/a/drain", cert: &anna},
 		{method: "DELETE", path: "/v1/clients/c", cert: &anna},
-		{method: "POST", path: "/v1/session/kick", body: `{"name":"c"}`, cert: &anna},
+		{method: "DELETE", path: "/v1/clients/-?client=c", cert: &anna},
 	} {
 		if got := s.status(a); got != 200 {
 			t.Fatalf("%s %s: %d", a.method, a.path, got)

@@ -58,16 +58,18 @@ func TestBodiesTakeTurns(t *testing.T) {
 func TestListingsTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &networkAPI{largeBodies: httplimit.NewSlots[string](maxLargeBodies)}
-		users := func(context.Context, string) ([]api.User, error) { return nil, nil }
+		certs := func(context.Context) ([]api.Cert, error) { return nil, nil }
 		found := func(context.Context, api.UserQuery) ([]api.User, error) { return nil, nil }
 		server := &Server{memory: newRequestMemory(0)}
-		routes := server.newAPIMux(api.Operations{Security: api.Security{ListUsers: users}, Management: api.Management{FindUsers: found}}, api.Operations{}).routes
-		listing, page := routes["GET /v1/user/list"], routes["GET /v1/users"]
+		routes := server.newAPIMux(api.Operations{Security: api.Security{ListCerts: certs}, Management: api.Management{FindUsers: found}}, api.Operations{}).routes
+		listing, page := routes["GET /v1/cert/list"], routes["GET /v1/users"]
+		header := http.Header{}
 		ask := func(by string, r *route) (*throttledBody, error) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
 			b := &throttledBody{ctx: ctx, principal: by, s: s}
 			request := httptest.NewRequestWithContext(context.WithValue(ctx, bodyKey{}, b), r.Method, r.Path, nil)
+			request.Header = header
 			_, err := r.execute(server, httptest.NewRecorder(), request)
 			return b, err
 		}
@@ -81,6 +83,10 @@ func TestListingsTakeTurns(t *testing.T) {
 			if _, err := ask(tt.by, tt.route); (err != nil) != tt.waits {
 				t.Errorf("request %d, of %s at %s: %v", i, tt.by, tt.route.Path, err)
 			}
+		}
+		header.Set(api.HeaderWholeList, "true")
+		if _, err := ask("a", page); err == nil {
+			t.Error("a whole list did not wait")
 		}
 		first.releaseSlot()
 		if _, err := ask("a", listing); err != nil {

@@ -126,12 +126,12 @@ func TestMissingBodyChangesNothing(t *testing.T) {
 		status             int
 	}{
 		{"PUT", "/v1/acls/empty", "", 400}, {"PUT", "/v1/acls/null", "null\n", 400}, {"PUT", "/v1/acls/object", "{}", 400},
-		{"PUT", "/v1/acls/nullrules", `{"rules":null}`, 400}, {"POST", "/v1/acl/set", `{"subject":"plain"}`, 400},
+		{"PUT", "/v1/acls/nullrules", `{"rules":null}`, 400}, {"POST", "/v1/acl/add", `{"subject":"plain"}`, 400},
 		{"PUT", "/v1/acls/cleared", `{"rules":[]}`, 200}, {"DELETE", "/v1/acls/deleted", "", 200},
 		{"POST", "/v1/acls/a/edit", `{"before":["deny both #"]}`, 400}, {"POST", "/v1/acls/a/edit", `{"after":[]}`, 200},
 		{"POST", "/v1/acl/rollback", "{}", 400}, {"POST", "/v1/acl/rollback", `{"version":0}`, 200},
 		{"POST", "/v1/leave", "", 400}, {"PUT", "/v1/users/a", " ", 400}, {"PUT", "/v1/backup-jobs/a", "", 400},
-		{"POST", "/v1/drain", "", 200}, {"POST", "/v1/user/list", "", 200}, {"PUT", "/v1/connectors/a/pause", "", 200},
+		{"POST", "/v1/drain", "", 200}, {"POST", "/v1/setting/list", "", 200}, {"PUT", "/v1/connectors/a/pause", "", 200},
 	} {
 		if got := s.status(ask{method: tt.method, path: tt.path, body: tt.body, token: token}); got != tt.status {
 			t.Errorf("%s %s with %q: status %d, want %d", tt.method, tt.path, tt.body, got, tt.status)

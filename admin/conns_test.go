@@ -227,15 +227,15 @@ func TestPlacesOfPrincipals(t *testing.T) {
 		}()
 	}
 	reach(t, "requests", maxRequests/2, func() float64 { return float64(s.server.requests.InUse()) })
-	if r := s.do(ask{method: "GET", path: "/v1/acl/list", token: greedy}); r.StatusCode != http.StatusTooManyRequests || r.Header.Get("Retry-After") != "1" {
+	if r := s.do(ask{method: "GET", path: "/v1/acls", token: greedy}); r.StatusCode != http.StatusTooManyRequests || r.Header.Get("Retry-After") != "1" {
 		t.Error("one more:", r.Status, r.Header)
 	}
-	s.wantStatus("somebody else", ask{method: "GET", path: "/v1/acl/list", token: other}, http.StatusOK)
+	s.wantStatus("somebody else", ask{method: "GET", path: "/v1/acls", token: other}, http.StatusOK)
 	close(s.ops.wait)
 	for range maxRequests / 2 {
 		if got := <-status; got != http.StatusOK {
 			t.Error(got)
 		}
 	}
-	s.wantStatus("afterwards", ask{method: "GET", path: "/v1/acl/list", token: greedy}, http.StatusOK)
+	s.wantStatus("afterwards", ask{method: "GET", path: "/v1/acls", token: greedy}, http.StatusOK)
 }

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"encoding/base64"
 	"errors"
 	"log/slog"
 	"time"
@@ -41,9 +40,6 @@ func (o deriver) derive(log *slog.Logger) {
 		o.PutUser = o.putUser
 	}
 	o.ClearAcl = o.SetAcl // its request comes without rules
-	if o.Retained != nil {
-		o.ListRetained = o.listRetained
-	}
 	if o.Publish != nil && o.RetainedAt != nil {
 		o.PutRetained, o.DeleteRetained = o.putRetained, o.deleteRetained
 	}
@@ -139,40 +135,4 @@ func (o deriver) deleteRetained(ctx context.Context, topic string) (api.Publishe
 		return api.Published{}, err
 	}
 	return o.Publish(ctx, api.Message{Topic: topic, Retain: true, AwaitAllNodes: true})
-}
-
-// These limit one response of ListRetained.
-const (
-	defaultRetainedLimit = 1000
-	maxRetainedLimit     = 100_000
-	maxRetainedBytes     = 8 << 20 // of topics and payloads, and again of publishers
-)
-
-// listRetained joins pages of retained messages up to a limit. Its response has no cursor, so it must not
-// become shorter when concurrent requests make the pages smaller.
-func (o deriver) listRetained(ctx context.Context, r api.RetainedRequest) ([]api.RetainedMessage, error) {
-	if r.Limit <= 0 {
-		r.Limit = defaultRetainedLimit
-	}
-	q := api.RetainedQuery{Filter: r.Filter, Limit: min(r.Limit, maxRetainedLimit)}
-	if r.After != "" {
-		q.Cursor = base64.RawURLEncoding.EncodeToString(topics.AppendTopicKey(nil, r.After))
-	}
-	all, bytes, publishers := []api.RetainedMessage{}, 0, 0
-	for {
-		page, err := o.Retained(ctx, q)
-		if err != nil {
-			return nil, err
-		}
-		for _, m := range page.Items {
-			all, bytes, publishers = append(all, m), bytes+len(m.Topic)+len(m.Payload), publishers+len(m.Publisher)
-			if max(bytes, publishers) >= maxRetainedBytes {
-				return all, nil
-			}
-		}
-		q.Cursor, q.Limit = page.Next, q.Limit-len(page.Items)
-		if q.Cursor == "" || q.Limit <= 0 {
-			return all, nil
-		}
-	}
 }

@@ -31,10 +31,11 @@ func (f *fake) record(call any) (api.Change, error) {
 
 func (f *fake) operations() api.Operations {
 	return api.Operations{
-		Cluster: api.Cluster{Status: f.Status, Leave: f.Leave, Drain: f.Drain, Balance: f.Balance},
-		Clients: api.Clients{ListSessions: f.ListSessions, EndSession: f.EndSession},
+		Cluster:    api.Cluster{Status: f.Status, Leave: f.Leave, Drain: f.Drain, Balance: f.Balance},
+		Clients:    api.Clients{SessionPage: f.SessionPage, EndSession: f.EndSession},
+		Management: api.Management{FindUsers: f.FindUsers},
 		Security: api.Security{
-			AddUser: f.AddUser, SetUser: f.SetUser, RemoveUser: f.RemoveUser, ImportUsers: f.ImportUsers, ListUsers: f.ListUsers,
+			AddUser: f.AddUser, SetUser: f.SetUser, RemoveUser: f.RemoveUser, ImportUsers: f.ImportUsers,
 			SetAcl: f.SetAcl, ListAcls: f.ListAcls, ExplainAcl: f.ExplainAcl,
 			CreateToken: f.CreateToken, ListTokens: f.ListTokens, RevokeToken: f.RevokeToken,
 			IssueCert: f.IssueCert, ListCerts: f.ListCerts, RevokeCert: f.RevokeCert, CA: f.CA,
@@ -109,12 +110,12 @@ func (f *fake) ImportUsers(_ context.Context, r api.UserImport) (api.UserImportR
 	c, err := f.record(r)
 	return api.UserImportResult{Change: c, Added: len(r.Users)}, err
 }
-func (f *fake) ListUsers(_ context.Context, name string) ([]api.User, error) {
-	return []api.User{{Name: name}}, f.err
+func (f *fake) FindUsers(_ context.Context, q api.UserQuery) ([]api.User, error) {
+	return []api.User{{Name: q.Role}}, f.err
 }
 func (f *fake) SetAcl(_ context.Context, r api.Acl) (api.Change, error) { return f.record(r) }
-func (f *fake) ListAcls(_ context.Context, subject string) ([]api.Acl, error) {
-	return []api.Acl{{Subject: subject}}, f.err
+func (f *fake) ListAcls(context.Context) ([]api.Acl, error) {
+	return []api.Acl{{Subject: "*"}}, f.err
 }
 func (f *fake) ExplainAcl(_ context.Context, q api.AclQuestion) (api.AclAnswer, error) {
 	return api.AclAnswer{Allowed: true, Rule: q.Topic}, f.err
@@ -128,8 +129,8 @@ func (f *fake) RevokeCert(_ context.Context, serial string) (api.Change, error) 
 	return f.record(serial)
 }
 func (f *fake) CA(context.Context) (api.CACerts, error) { return api.CACerts{PEM: []byte("ca")}, f.err }
-func (f *fake) ListSessions(_ context.Context, r api.SessionRequest) ([]api.Session, error) {
-	return []api.Session{{Client: r.Prefix}}, f.err
+func (f *fake) SessionPage(_ context.Context, q api.SessionQuery) (api.Page[api.SessionState], error) {
+	return api.Page[api.SessionState]{Items: []api.SessionState{{Client: q.Search}}}, f.err
 }
 func (f *fake) EndSession(_ context.Context, client string) (api.Change, error) {
 	return f.record(client)

@@ -32,6 +32,11 @@ func (s *Server) newAPIMux(park, tenants api.Operations) *apiMux {
 	m := &apiMux{routes: map[string]*route{}}
 	m.addTable(s, park, false)
 	m.addTable(s, tenants, true)
+	for _, pattern := range removedRoutes {
+		method, path, _ := strings.Cut(pattern, " ")
+		m.HandleFunc(pattern, refuseRemoved)
+		m.HandleFunc(method+" "+api.TenantPath("{"+tenantParam+"}", path), refuseRemoved)
+	}
 	m.openAPI = sync.OnceValues(m.buildOpenAPI)
 	m.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/v1/tenants/") {
@@ -41,6 +46,20 @@ func (s *Server) newAPIMux(park, tenants api.Operations) *apiMux {
 		writeError(w, fault.Errorf(fault.NotFound, "this node does not support %s %s: use the same version of mqcluster as the node", r.Method, r.URL.Path))
 	})
 	return m
+}
+
+// removedRoutes are the routes of 0.6.0 for which the usual response would mislead. The commands of 0.6.0 take
+// "not found" to mean that there was nothing to remove, and the last path would be read as the topic "list".
+var removedRoutes = []string{
+	"POST /v1/session/kick", "POST /v1/session/end", "POST /v1/user/remove", "POST /v1/acl/set", "POST /v1/ban/remove",
+	"GET /v1/retained/list",
+}
+
+func refuseRemoved(w http.ResponseWriter, r *http.Request) {
+	p := toProblem(fault.Errorf(fault.Invalid, "this node no longer supports %s %s: use the same version of mqcluster as the node, or see /v1/openapi.json", r.Method, r.URL.Path))
+	p.Status, p.Title = http.StatusMethodNotAllowed, http.StatusText(http.StatusMethodNotAllowed)
+	w.Header().Set("Allow", "")
+	writeBody(w, mediaTypeProblem, p.Status, marshalOrProblem(p))
 }
 
 // addTable adds the derived operations to o, and serves all that are implemented.
@@ -135,13 +154,14 @@ func (r *route) execute(s *Server, w http.ResponseWriter, req *http.Request) (an
 	// on a connection without deadlines.
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
 	// The size of the list is not known until it is in memory, so it counts as large.
-	if r.isUnpagedList() {
+	whole := r.HasWholeList() && req.Header.Get(api.HeaderWholeList) == "true"
+	if whole || r.isUnpagedList() {
 		if err := awaitLargeSlot(req.Context()); err != nil {
 			return nil, err
 		}
 	}
 	if list, is := q.Interface().(api.LimitedQuery); is && r.Pages {
-		list.RemoveLimit(page)
+		list.SetPage(page)
 	}
 	warnings := passwordWarnings(q.Interface())
 	ctx, done := s.beginAudit(req.Context(), r, q.Elem().Interface())
@@ -153,6 +173,9 @@ func (r *route) execute(s *Server, w http.ResponseWriter, req *http.Request) (an
 		change.Warn(warnings...)
 	}
 	response := reflect.ValueOf(result).Elem().Interface()
+	if whole {
+		page.Limit = max(reflect.ValueOf(response).Len(), 1)
+	}
 	if err == nil && r.Pages && (page.Sort != "" || page.Reverse) {
 		return selectSortedPage(response, page)
 	}

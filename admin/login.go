@@ -224,7 +224,7 @@ var ErrLoginRevoked = errors.New("access was revoked")
 type LoginStore interface {
 	ClusterID() string
 	// StoreLogin and EndLogin return when the other nodes have the change. They fail with
-	// fault.Unavailable without a quorum, and StoreLogin with fault.Conflict during an upgrade.
+	// fault.Unavailable without a quorum.
 	StoreLogin(ctx context.Context, id string, hash []byte, who Identity) error
 	EndLogin(ctx context.Context, id string) error
 	// FindLogin returns a session that has not expired, and postpones its idle timeout.

@@ -197,7 +197,7 @@ func TestWhoMayDoWhat(t *testing.T) {
 		{"viewer drains", ask{method: "PUT", path: "/v1/nodes/a/drain", token: viewer}, 403},
 		{"viewer publishes", ask{method: "POST", path: "/v1/publish", body: `{"topic":"a"}`, token: viewer}, 403},
 		{"operator drains", ask{method: "PUT", path: "/v1/nodes/a/drain", token: operator}, 200},
-		{"operator ends a session", ask{method: "POST", path: "/v1/session/end", body: `{"name":"c"}`, token: operator}, 200},
+		{"operator ends a session", ask{method: "DELETE", path: "/v1/sessions/c", token: operator}, 200},
 		{"operator adds a user", ask{method: "PUT", path: "/v1/users/x", body: `{}`, token: operator}, 403},
 		{"operator adds a user as the program", ask{method: "POST", path: "/v1/user/add", body: `{"name":"x"}`, token: operator}, 403},
 		{"operator makes a token", ask{method: "POST", path: "/v1/api-tokens", body: `{"name":"x","role":"admin"}`, token: operator}, 403},
@@ -226,14 +226,14 @@ func TestRolesOfRoutes(t *testing.T) {
 	s := openSecured(t)
 	m := s.server.newAPIMux(s.operations(), api.Operations{})
 	want := map[string]api.Role{
-		"POST /v1/drain": api.RoleOperator, "POST /v1/balance": api.RoleOperator, "POST /v1/session/end": api.RoleOperator,
+		"POST /v1/drain": api.RoleOperator, "POST /v1/balance": api.RoleOperator,
 		"PUT /v1/nodes/{node}/drain": api.RoleOperator, "DELETE /v1/nodes/{node}/drain": api.RoleOperator,
 		"DELETE /v1/clients/{client}": api.RoleOperator, "DELETE /v1/sessions/{client}": api.RoleOperator,
 		"POST /v1/publish": api.RoleOperator, "PUT /v1/retained/{topic...}": api.RoleOperator, "DELETE /v1/retained/{topic...}": api.RoleOperator,
-		"POST /v1/session/kick": api.RoleOperator, "POST /v1/session/purge": api.RoleOperator,
+		"POST /v1/session/purge":             api.RoleOperator,
 		"GET /v1/sessions/{client}/messages": api.RoleOperator,
 		"GET /v1/shares/{name}/refused":      api.RoleOperator, "POST /v1/shares/{name}/retry": api.RoleOperator, "POST /v1/shares/{name}/discard": api.RoleOperator,
-		"POST /v1/retained/set": api.RoleOperator, "POST /v1/delayed/clear": api.RoleOperator, "POST /v1/retained/clear": api.RoleOperator,
+		"POST /v1/delayed/clear": api.RoleOperator, "POST /v1/retained/clear": api.RoleOperator,
 		"POST /v1/trace": api.RoleOperator, "GET /v1/debug/{what}": api.RoleOperator, "GET /v1/verify": api.RoleOperator, "POST /v1/verify": api.RoleOperator,
 
 		"POST /v1/alarms/{id}/ack": api.RoleOperator, "DELETE /v1/alarms/{id}/ack": api.RoleOperator, "POST /v1/alarms/test": api.RoleOperator,
@@ -252,7 +252,8 @@ func TestRolesOfRoutes(t *testing.T) {
 
 		"GET /v1/connectors/{name}/definition": api.RoleOperator, // like the export
 
-		"GET /v1/acl/preview": api.RoleAdmin, "POST /v1/acl/preview": api.RoleAdmin, // every node checks all its clients
+		"POST /v1/acl/preview": api.RoleAdmin, // every node checks all its clients
+		"POST /v1/acl/explain": api.RoleViewer, "POST /v1/publish/receipts": api.RoleViewer,
 	}
 	reads := map[string]bool{}
 	for p, r := range m.routes {

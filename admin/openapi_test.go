@@ -17,9 +17,9 @@ import (
 var bodies = map[string]string{
 	"POST /v1/publish": `{"topic":"a","text":"x"}`, "PUT /v1/retained/{topic...}": `{"text":"x"}`,
 	"POST /v1/api-tokens": `{"name":"x","role":"viewer"}`, "PUT /v1/users/{user}": `{"roles":["r"]}`,
-	"POST /v1/acls/{subject}/edit": `{"after":[]}`, "POST /v1/acl/preview": `{"after":[]}`, "GET /v1/acl/preview": `{"after":[]}`,
+	"POST /v1/acls/{subject}/edit": `{"after":[]}`, "POST /v1/acl/preview": `{"after":[]}`,
 	"POST /v1/acl/rollback": `{"version":1}`,
-	"POST /v1/acl/add":      `{"rules":[]}`, "POST /v1/acl/set": `{"rules":[]}`, "PUT /v1/acls/{subject}": `{"rules":["allow both #"]}`, "PUT /v1/bans/{kind}/{value}": `{"reason":"noise"}`,
+	"POST /v1/acl/add":      `{"rules":[]}`, "PUT /v1/acls/{subject}": `{"rules":["allow both #"]}`, "PUT /v1/bans/{kind}/{value}": `{"reason":"noise"}`,
 }
 
 // closeSchemas takes away the room that the document leaves for later releases: this release must send

@@ -93,10 +93,10 @@ func TestReads(t *testing.T) {
 	if got, err := c.ListTokens(ctx); err != nil || len(got) != 1 {
 		t.Error(got, err)
 	}
-	if got, err := c.ListUsers(ctx, "x"); err != nil || got[0].Name != "x" {
+	if got, err := c.FindUsers(ctx, api.UserQuery{Role: "x"}); err != nil || got[0].Name != "x" {
 		t.Error(got, err)
 	}
-	if got, err := c.ListAcls(ctx, "*"); err != nil || got[0].Subject != "*" {
+	if got, err := c.ListAcls(ctx); err != nil || got[0].Subject != "*" {
 		t.Error(got, err)
 	}
 	if got, err := c.ExplainAcl(ctx, api.AclQuestion{Topic: "t"}); err != nil || got.Rule != "t" {
@@ -108,7 +108,7 @@ func TestReads(t *testing.T) {
 	if got, err := c.CA(ctx); err != nil || string(got.PEM) != "ca" {
 		t.Error(got, err)
 	}
-	if got, err := c.ListSessions(ctx, api.SessionRequest{Prefix: "p"}); err != nil || got[0].Client != "p" {
+	if got, err := c.SessionPage(ctx, api.SessionQuery{Search: "p"}); err != nil || got.Items[0].Client != "p" {
 		t.Error(got, err)
 	}
 }
@@ -132,7 +132,7 @@ func TestErrors(t *testing.T) {
 		{context.DeadlineExceeded, fault.Unavailable, fault.ErrUnavailable},
 	} {
 		f.err = test.err
-		_, err := c.RemoveUser(t.Context(), "x")
+		_, err := c.RevokeCert(t.Context(), "x")
 		var got *fault.Error
 		if !errors.As(err, &got) || got.Kind != test.kind || test.is != nil && !errors.Is(err, test.is) {
 			t.Errorf("%v came as %#v", test.err, err)
@@ -153,7 +153,7 @@ func TestErrors(t *testing.T) {
 
 func TestRequestsThatMakeNoSense(t *testing.T) {
 	f := &fake{}
-	_, _, socket := open(t, Deps{Operations: api.Operations{Security: api.Security{AddUser: f.AddUser, ListUsers: f.ListUsers}}})
+	_, _, socket := open(t, Deps{Operations: api.Operations{Security: api.Security{AddUser: f.AddUser, ListCerts: f.ListCerts}}})
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", socket)
 	}
@@ -175,7 +175,7 @@ func TestRequestsThatMakeNoSense(t *testing.T) {
 		{"POST", "/v1/user/add", `{"name":"x"} {}`, 400},
 		{"POST", "/v1/user/add", `{`, 400},
 		{"GET", "/v1/user/add", ``, 404},
-		{"GET", "/v1/user/list", ``, 200},
+		{"GET", "/v1/cert/list", ``, 200},
 		{"POST", "/v1/status", ``, 404}, // no such part in this backend
 		{"POST", "/v1/user/add", `{"name":"` + strings.Repeat("x", api.DefaultBodyLimit) + `"}`, 400},
 	} {

@@ -174,8 +174,8 @@ func (s *sessionManager) audit(ctx context.Context, a *api.Asked, do func(contex
 	return err
 }
 
-// beginLocal stores a local session and returns its secret. The entry is the ID of a token, as earlier
-// releases wrote it, or else the Identity as JSON.
+// beginLocal stores a local session and returns its secret. The entry is the ID of a token,
+// or else the Identity as JSON.
 func (s *sessionManager) beginLocal(who Identity, now time.Time) string {
 	entry := who.Subject
 	if who.Via != api.ViaToken {

@@ -58,7 +58,7 @@ func TestClientReportsStaleAnswers(t *testing.T) {
 		fail bool
 		want []string
 	}{
-		{"list", func() error { _, err := c.ListUsers(ctx, ""); return err }, false, []string{"no lease"}},
+		{"list", func() error { _, err := c.FindUsers(ctx, api.UserQuery{}); return err }, false, []string{"no lease"}},
 		{"not found", func() error { _, err := c.ShowDevice(ctx, "d"); return err }, true, []string{"no lease"}},
 		{"backup", func() error { return c.Backup(ctx, api.BackupRequest{}, io.Discard) }, false, []string{"no lease"}},
 		{"refused", func() error { _, err := c.ListBans(ctx); return err }, true, nil},

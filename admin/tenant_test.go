@@ -58,7 +58,7 @@ func TestWaitingRequestsLeaveConnectionsForOthers(t *testing.T) {
 	reach(t, "refusals", 2*conns-conns*maxWaiting/MaxConns/2, func() float64 {
 		return counted(t, s.server.limits.Metrics.Refused.WithLabelValues(httplimit.Principal))
 	})
-	if got := s.status(ask{method: "GET", path: "/v1/acl/list", token: other}); got != http.StatusOK {
+	if got := s.status(ask{method: "GET", path: "/v1/acls", token: other}); got != http.StatusOK {
 		t.Errorf("another caller got the status %d", got)
 	}
 }

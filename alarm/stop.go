@@ -141,7 +141,7 @@ func checkFeatureLevel(s *api.Status, q api.StopQuery) api.StopCheck {
 	for _, m := range s.Members {
 		low, high = min(low, m.Level), max(high, m.Level)
 	}
-	release := cmp.Or(api.ReleaseOf(q.Version, to), "the new version")
+	release := cmp.Or(q.Version, "the new version")
 	// The cluster may have used the features that all members supported at once. Older nodes do not say which.
 	needed := max(s.ReachedLevel, low)
 	c := api.StopCheck{Check: "feature level", OK: to >= needed, Found: fmt.Sprintf("%s supports level %d, the members %d to %d", release, to, low, high)}

@@ -98,7 +98,7 @@ type AlarmAck struct {
 type AlarmList struct {
 	Items    []Alarm        `json:"items"`    // the active alarms, worst first
 	Webhooks []AlarmWebhook `json:"webhooks"` // one for each reachable node that has an alarm webhook
-	// The cluster has reached feature level 18, so alarms have an ID and a history.
+	// Always true: alarms have an ID and a history.
 	Recorded bool `json:"recorded"`
 
 	Silences       []Silence       `json:"silences,omitempty"`        // the silences that have not ended, oldest first

@@ -87,7 +87,7 @@ type ApplyResult struct {
 	Unchanged int      `json:"unchanged"`          // the number of objects that already match the file
 	Affected  int      `json:"affected,omitempty"` // for a dry run: how many clients would lose access
 	Unasked   []string `json:"unasked,omitempty"`
-	Drift     *Drift   `json:"drift,omitempty"` // set by a dry run, unless the node is too old to look for drift
+	Drift     *Drift   `json:"drift,omitempty"` // set by a dry run
 }
 
 // Drift says whether the cluster has departed from a file.

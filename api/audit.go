@@ -62,20 +62,21 @@ func ActorFrom(ctx context.Context) string {
 
 // AuditQuery selects audit records. All conditions must match.
 type AuditQuery struct {
-	Actor string `json:"actor,omitempty"` // return only records whose actor contains this text
 	// Return only operations with this prefix, such as user or acl/set.
-	Operation string    `json:"operation,omitempty" query:"operation"`
-	Subject   string    `json:"subject,omitempty"`                 // return only records whose subject contains this text
-	Since     time.Time `json:"since,omitzero"`                    // return only records from this time on
-	Refused   bool      `json:"refused,omitempty" query:"refused"` // return only refused operations
-	// The maximum number of records, at most 40,000; default 100.
-	Limit int `json:"limit,omitempty"`
-	// Page is set when the server cuts the pages, because the audit log can be longer than any limit.
+	Operation string `query:"operation"`
+	Refused   bool   `query:"refused"` // return only refused operations
+	// Limit is how many records are read on each side of the cursor; default: MaxAuditRecords.
+	Limit int `json:"-"`
+	// Page is the page that the server will cut, because the audit log can be too long to read whole.
 	Page PageQuery `json:"-"`
 }
 
-// RemoveLimit implements LimitedQuery.
-func (q *AuditQuery) RemoveLimit(page PageQuery) { q.Limit, q.Page = 1<<20, page }
+// SetPage implements LimitedQuery.
+func (q *AuditQuery) SetPage(page PageQuery) { q.Page = page }
+
+// MaxAuditRecords is how many records one request reads from its cursor on: all that a cluster keeps without
+// audit.max_age.
+const MaxAuditRecords = 40_000
 
 // AuditRecord is a change, or an attempt to make one.
 type AuditRecord struct {

@@ -14,8 +14,8 @@ type BackupJob struct {
 	LastSuccess  time.Time     `json:"last_success,omitzero"`  // the time of the last backup, if any
 	Error        string        `json:"error,omitempty"`        // why the last attempt failed; absent after a success
 	FailingSince time.Time     `json:"failing_since,omitzero"` // the time of the first consecutive failure
-	// The state of the history segments in the last backup, one of: omitted, copying, partial or included; absent if a
-	// node below feature level 20 recorded that backup.
+	// The state of the history segments in the last backup, one of: omitted, copying, partial or included; absent if
+	// the record of that backup does not say.
 	History string `json:"history,omitempty"`
 
 	Directory string `json:"directory,omitempty"` // for a node: the directory of its backups

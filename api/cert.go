@@ -58,14 +58,6 @@ type CACerts struct {
 	Warned
 }
 
-// ForDevices returns DevicePEM, or PEM if the node is too old to send that.
-func (c CACerts) ForDevices() []byte {
-	if len(c.DevicePEM) == 0 {
-		return c.PEM
-	}
-	return c.DevicePEM
-}
-
 // Cert is a certificate that the cluster CA issued.
 type Cert struct {
 	Serial    string    `json:"serial"`  // the serial number in hexadecimal

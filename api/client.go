@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"net/url"
 	"reflect"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -38,6 +39,7 @@ type Client struct {
 	base   string // the URL up to /v1/
 	token  string
 	http   *http.Client
+	lists  map[string]*Endpoint // the endpoints with pages, by path
 }
 
 // NewRemoteClient returns a Client for an HTTPS address such as https://node1.example.org:9443. Without a token,
@@ -61,7 +63,11 @@ func NewClient(socket string) *Client {
 
 // bindOperations sets each of c's operations to a function that calls the node, and returns c.
 func bindOperations(c *Client) *Client {
+	c.lists = map[string]*Endpoint{}
 	for operation, routes := range c.All() {
+		if r := routes[0]; r.Pages {
+			c.lists[r.Path] = r
+		}
 		operation.bindClient(c, routes[0])
 	}
 	return c
@@ -83,11 +89,12 @@ func (f Operation) bindClient(c *Client, r *Endpoint) {
 			return []reflect.Value{errorValue(c.readEvents(ctx, r, q, args[2]))}
 		}
 		result := reflect.New(answer)
-		into := result.Interface()
+		var err error
 		if r.Pages {
-			into = &struct{ Items any }{into}
+			err = c.readList(ctx, r, q, "", result.Elem())
+		} else {
+			err = c.call(ctx, r, q, result.Interface())
 		}
-		err := c.call(ctx, r, q, into)
 		return []reflect.Value{result.Elem(), errorValue(err)}
 	}))
 }
@@ -136,6 +143,9 @@ func (c *Client) sendRequest(ctx context.Context, r *Endpoint, q any) (*http.Res
 	if c.token != "" {
 		request.Header.Set("Authorization", "Bearer "+c.token)
 	}
+	if r.HasWholeList() {
+		request.Header.Set(HeaderWholeList, "true")
+	}
 	if body != nil {
 		request.Header.Set("Content-Type", "application/json")
 	}
@@ -170,11 +180,12 @@ func decodeError(text []byte) *fault.Error {
 // Encode returns the path, with its query, and the body that carry the request q.
 func (r *Endpoint) Encode(q any) (_ string, body []byte, err error) {
 	path, query := strings.Replace(r.Path, "...}", "}", 1), url.Values{}
-	if r.Pages { // A client reads only the first page, so it asks for the largest.
-		query.Set("limit", fmt.Sprint(MaxPageSize))
+	if paged, is := q.(pageRequest); is {
+		q = paged.request
+		addQuery(query, paged.page)
 	}
 	fill := func(part, text string) {
-		if text == "." || text == ".." || text == "/" {
+		if slices.Contains(namesInQuery, text) {
 			query.Set(part, text)
 			text = InQuery
 		}
@@ -191,14 +202,23 @@ func (r *Endpoint) Encode(q any) (_ string, body []byte, err error) {
 		if part := f.Tag.Get("path"); r.HasPathParam(part) {
 			fill(part, v.String())
 		}
-		if name := f.Tag.Get("query"); !r.Plain && name != "" && !v.IsZero() {
-			query.Set(name, fmt.Sprint(v))
-		}
+	}
+	if !r.Plain {
+		addQuery(query, q)
 	}
 	if r.Method == http.MethodPost || r.Method == http.MethodPut {
 		body, err = json.Marshal(q)
 	}
 	return withQuery(path, query), body, err
+}
+
+// addQuery adds the fields of the struct q that have a query tag and a value.
+func addQuery(query url.Values, q any) {
+	for f, v := range reflect.ValueOf(q).Fields() {
+		if name := f.Tag.Get("query"); name != "" && !v.IsZero() {
+			query.Set(name, fmt.Sprint(v))
+		}
+	}
 }
 
 func withQuery(path string, query url.Values) string {

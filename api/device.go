@@ -32,7 +32,7 @@ type DeviceQuery struct {
 	User  string `query:"user"` // return only devices of this user
 	Role  string `query:"role"` // return only devices that have this role, through their user or a JWT
 	Node  string `query:"node"` // return only devices whose current or last connection is to this node
-	// Add each device's session, and list the clients that have a session but no record; works at any feature level.
+	// Add each device's session, and list the clients that have a session but no record.
 	Sessions bool `query:"sessions"`
 	// Return only devices that have been offline for at least this long, such as 90m or 3d.
 	OfflineFor string `query:"offline_for"`
@@ -60,7 +60,7 @@ type DevicePage struct {
 	Total  int          `json:"total"`  // the number of devices that match the query
 	Counts DeviceCounts `json:"counts"` // devices by state, among those that match q, user, role and node
 
-	// The cluster is below feature level 17, so only clients with a session are listed.
+	// Never set: every cluster keeps device records.
 	NoRecords bool `json:"no_records,omitempty"`
 }
 
@@ -132,7 +132,7 @@ type DeviceSummary struct {
 	// with its certificate, or one without a certificate name from its last address.
 	Refusal *problems.Problem `json:"last_refusal,omitempty"`
 	Unasked []string          `json:"unasked,omitempty"` // the nodes that did not report their refusals
-	// The cluster is below feature level 17, so there is no timeline and there are no receipts.
+	// Never set: every cluster keeps device records.
 	NoRecords bool `json:"no_records,omitempty"`
 }
 

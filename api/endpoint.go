@@ -59,10 +59,9 @@ type Endpoint struct {
 	Idempotent       bool
 	BodyLimit        int64 // in bytes
 	Defaults         bool  // an empty body asks for the defaults
-	// Plain is set if the body is the whole request, as the mqcluster program sends it.
-	Plain       bool
-	Pages       bool   // the response is one page of the operation's list
-	replacement string // if set, the endpoint is deprecated in favour of this one
+	// Plain is set if the body is the whole request, with nothing in the path or the query.
+	Plain bool
+	Pages bool // the response is one page of the operation's list
 }
 
 // Pattern returns the pattern for http.ServeMux.
@@ -86,6 +85,12 @@ func (r *Endpoint) MediaType() string {
 		return mediaTypeBytes
 	}
 	return MediaTypeJSON
+}
+
+// HasWholeList reports whether the endpoint accepts HeaderWholeList. A LimitedQuery can be too long for that.
+func (r *Endpoint) HasWholeList() bool {
+	request, _, _ := r.Types()
+	return r.Pages && !reflect.PointerTo(request).Implements(reflect.TypeFor[LimitedQuery]())
 }
 
 // HasPathParam reports whether the path has a parameter with this name.
@@ -139,17 +144,16 @@ func endpointsOf(f Operation, section string, field reflect.StructField) []*Endp
 		r.Method, r.Path = method, path
 		all = append(all, &r)
 	}
-	if name := get + post; name != "" {
-		program := r
-		program.Plain, program.replacement = true, cmp.Or(tag.Get("newer"), rest)
-		add(program, http.MethodPost, "/v1/"+name)
-		if get != "" {
-			add(program, http.MethodGet, "/v1/"+name)
-		}
-	}
 	if resource {
 		r.Pages = pages != ""
 		add(r, method, path)
+		return all
+	}
+	r.Plain = true
+	add(r, http.MethodPost, "/v1/"+get+post)
+	// Many clients cannot send a body with GET.
+	if request, _, _ := f.Types(); get != "" && (defaults || request == reflect.TypeFor[None]()) {
+		add(r, http.MethodGet, "/v1/"+get)
 	}
 	return all
 }

@@ -14,7 +14,7 @@ type FloatingAddress struct {
 type FloatingHost struct {
 	Node string `json:"node"` // the ID of its node
 	// One of: holder, standby, fault (its network or its HAProxy does not work yet), stopped (keepalived does not run),
-	// installing, outdated (installed by release 0.5.0) or unknown (its node does not respond).
+	// installing, outdated (its installed files report no state) or unknown (its node does not respond).
 	State string `json:"state"`
 }
 

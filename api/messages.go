@@ -1,6 +1,7 @@
 package api
 
 import (
+	"encoding/base64"
 	"fmt"
 	"time"
 
@@ -73,6 +74,8 @@ type Published struct {
 	Matched bool   `json:"matched"` // a subscription of a stored session matched
 
 	NotFound bool `json:"not_found,omitempty"` // there was no retained message to clear
+	// When a retained message is set or cleared at its own route: the nodes that have not applied that yet.
+	NotApplied []string `json:"not_applied,omitempty"`
 
 	Position string `json:"position,omitempty"` // identifies a message to $delayed/SECONDS/TOPIC, to cancel it
 }
@@ -168,6 +171,11 @@ type RetainedQuery struct {
 	Limit  int    `query:"limit"`
 }
 
+// RetainedCursor returns the cursor of the page that begins after a topic.
+func RetainedCursor(topic string) string {
+	return base64.RawURLEncoding.EncodeToString(topics.AppendTopicKey(nil, topic))
+}
+
 // RetainedMessage is a message that new subscribers receive.
 type RetainedMessage struct {
 	Topic     string    `json:"topic"`
@@ -178,21 +186,6 @@ type RetainedMessage struct {
 	Expires   time.Time `json:"expires,omitzero"`        // when it expires; absent if it never does
 	Stamp     int64     `json:"stamp_ms"`                // when it was published, in cluster time since 1970
 	ExpiresAt int64     `json:"expires_at_ms,omitempty"` // when it expires, in cluster time since 1970
-}
-
-// RetainedRequest asks for retained messages. The response ends with the message that reaches 8 MiB.
-type RetainedRequest struct {
-	Filter string `json:"filter"`          // the topic filter; default #
-	After  string `json:"after,omitempty"` // start after this topic, the last of the previous response
-	Limit  int    `json:"limit,omitempty"` // the maximum number of messages, at most 100,000; default 1000
-}
-
-// RetainedSet is a retained message to set.
-type RetainedSet struct {
-	Topic   string `json:"topic" path:"topic"` // required; the topic, without wildcards
-	Payload []byte `json:"payload,omitempty"`  // the payload; an empty one clears the topic
-	QoS     byte   `json:"qos"`
-	Expiry  uint32 `json:"expiry_s,omitempty"` // the message expiry interval; default: none
 }
 
 // RetainedCleared is the result of clearing retained messages.

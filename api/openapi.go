@@ -89,13 +89,8 @@ func (d *openAPIBuilder) operation(r *Endpoint) object {
 		"security": []object{{"token": role}, {"session": role}, {"certificate": role}},
 	}
 	text := d.comments["api."+r.name].Text + " Requires the role " + string(r.Role) + "."
-	switch takesRequest := r.Plain && r.Method == http.MethodGet && request != reflect.TypeFor[None](); {
-	case r.replacement != "":
-		o["deprecated"], text = true, "Use "+r.replacement+" instead. "+strings.TrimSpace(text)
-	case takesRequest && r.Defaults:
+	if r.Plain && r.Method == http.MethodGet && request != reflect.TypeFor[None]() {
 		text += " To pass parameters, use POST."
-	case takesRequest:
-		o["deprecated"], text = true, "Use POST instead: many clients cannot send a body with GET. "+strings.TrimSpace(text)
 	}
 	o["description"] = strings.TrimSpace(text)
 
@@ -152,6 +147,12 @@ func (d *openAPIBuilder) parameters(r *Endpoint) (all []object) {
 				"within ten minutes, the first response is returned again. With another body, the status is 409.",
 		})
 	}
+	if r.HasWholeList() {
+		all = append(all, object{
+			"name": HeaderWholeList, "in": "header", "schema": object{"type": "boolean"},
+			"description": "If true, the node ignores limit, and returns the rest of the list in one page.",
+		})
+	}
 	add := func(in, name string, t reflect.Type, c docComment) {
 		schema := d.addEnum(d.schema(t), c.Enum)
 		all = append(all, object{"name": name, "in": in, "schema": schema, "description": c.Text, "required": c.Required})
@@ -186,7 +187,7 @@ func (d *openAPIBuilder) parameters(r *Endpoint) (all []object) {
 			}
 		}
 	}
-	if request == reflect.TypeFor[BackupReport]() { // released clients do not fill in this path
+	if request == reflect.TypeFor[BackupReport]() { // Client does not fill in this path.
 		add("path", "name", reflect.TypeFor[string](), docComment{"The name of the job. Only the body's name is used.", true, nil})
 	}
 	return all
@@ -199,9 +200,9 @@ func (d *openAPIBuilder) requestBody(r *Endpoint) object {
 	switch {
 	case r.TakesBody():
 		body["x-max-bytes"] = r.BodyLimit
-	case r.Method == http.MethodPut: // a released document has this body
+	case r.Method == http.MethodPut: // Clients that were generated from the document of 0.6.0 send this body.
 		body = object{"description": "Ignored: the path has the name."}
-	case !r.Plain || r.Defaults || request == reflect.TypeFor[None]():
+	default:
 		return nil
 	}
 	var schema object

@@ -10,14 +10,13 @@ import (
 // response, its comment is the operation's description in the document, and its tags are:
 //
 //	does      a summary in one sentence
-//	get       the name of a query, which is served at GET and POST /v1/NAME
+//	get       the name of a query, which is served at POST /v1/NAME, and at GET if it needs no body
 //	post      the name of a change, which is served at POST /v1/NAME and audited
-//	rest      the method and path of its resource; /v1/NAME is then deprecated
+//	rest      the method and path of its resource
 //	pages     the path at which its list is served in pages
 //	audit     its name in the audit log, if it has no post tag
 //	role      the role that it needs over the network; default: viewer for a query, otherwise admin
 //	of        the operations from which package admin derives it; ops implements the others
-//	newer     the replacement of /v1/NAME, if that is another operation
 //	event     the name of a Watch's server-sent events; without it, the stream has lines of JSON
 //	again     the request accepts an Idempotency-Key
 //	limit     the size of the largest body in MiB; default: 256 KiB
@@ -76,7 +75,7 @@ type Cluster struct {
 	Verify Ask[Verification] `get:"verify" role:"operator" does:"Compare the data stored on the nodes."`
 	// Every node reads all its files. Damage is reported in the response, and is not an error.
 	VerifyHistory Ask[HistoryVerification] `get:"verify/history" role:"operator" does:"Check the history segment files of every node."`
-	// The response names the nodes that are down or too old to report their problems.
+	// The response names the nodes that did not report their problems.
 	Problems Do[problems.Query, problems.List] `rest:"GET /v1/problems" does:"List recently refused clients and lost messages, newest first."`
 	Debug    Do[DebugRequest, DebugFile]       `rest:"GET /v1/debug/{what}" role:"operator" does:"Get a diagnostics file for the node's process: goroutines, heap profile or CPU profile."`
 	Routes   Do[RouteQuery, Page[Route]]       `rest:"GET /v1/routes" does:"List the topic filters for which nodes receive QoS 0 messages."`
@@ -129,16 +128,12 @@ type Cluster struct {
 type Clients struct {
 	Connections  Do[ConnectionQuery, Page[Connection]] `rest:"GET /v1/clients" does:"List the connected clients on all nodes."`
 	WatchClients Watch[None, ClientEvent]              `rest:"GET /v1/watch/clients" event:"client" does:"Stream client connect and disconnect events from all nodes."`
-	// The name is the client ID. The last will is published. If the client is not connected, POST returns 404.
-	KickClient Do[string, Kicked] `post:"session/kick" rest:"DELETE /v1/clients/{client}" role:"operator" does:"Disconnect a client. Its session is kept, and it can reconnect."`
+	// The last will is published.
+	KickClient Do[string, Kicked] `rest:"DELETE /v1/clients/{client}" audit:"session/kick" role:"operator" does:"Disconnect a client. Its session is kept, and it can reconnect."`
 
 	SessionPage Do[SessionQuery, Page[SessionState]] `rest:"GET /v1/sessions" does:"List the sessions of all clients, connected or offline."`
-	// The list can be shorter than the limit. Repeat the request with after until the list is empty.
-	ListSessions Do[SessionRequest, []Session] `get:"session/list" newer:"GET /v1/sessions" defaults:"" does:"List sessions by client ID."`
-	// The name is the client ID.
-	ShowSession Do[string, SessionDetail] `get:"session/show" rest:"GET /v1/sessions/{client}" does:"Get the details of a session, including its subscriptions."`
-	// The name is the client ID.
-	EndSession Do[string, Change] `post:"session/end" rest:"DELETE /v1/sessions/{client}" role:"operator" does:"End a session: delete its subscriptions and its queue, and close its connection."`
+	ShowSession Do[string, SessionDetail]            `rest:"GET /v1/sessions/{client}" does:"Get the details of a session, including its subscriptions."`
+	EndSession  Do[string, Change]                   `rest:"DELETE /v1/sessions/{client}" audit:"session/end" role:"operator" does:"End a session: delete its subscriptions and its queue, and close its connection."`
 	// The name is the client ID. Messages that are already in flight may still arrive.
 	PurgeSession Do[string, SessionPurged] `post:"session/purge" role:"operator" does:"Discard all queued messages of a session. Its subscriptions are kept."`
 
@@ -176,13 +171,10 @@ type Messages struct {
 	// The messages are ordered by the levels of their topics.
 	Retained   Do[RetainedQuery, Page[RetainedMessage]] `rest:"GET /v1/retained" does:"List retained messages."`
 	RetainedAt Do[string, RetainedMessage]              `rest:"GET /v1/retained/{topic...}" does:"Get the retained message of a topic."`
-	// Either payload or text must be set.
+	// Either payload or text must be set. With expiry_s, even 0, an unchanged message is published too.
 	PutRetained    Do[Message, Published] `of:"RetainedAt, Publish" rest:"PUT /v1/retained/{topic...}" audit:"retained/set" role:"operator" limit:"24MiB" does:"Set the retained message of a topic. An unchanged message is not published again."`
 	DeleteRetained Do[string, Published]  `of:"RetainedAt, Publish" rest:"DELETE /v1/retained/{topic...}" audit:"retained/clear" role:"operator" does:"Clear the retained message of a topic."`
 
-	ListRetained Do[RetainedRequest, []RetainedMessage] `of:"Retained" get:"retained/list" newer:"GET /v1/retained" defaults:"" does:"List retained messages."`
-	// Subscribers receive the message too.
-	SetRetained Do[RetainedSet, Change] `post:"retained/set" newer:"PUT /v1/retained/{topic}" role:"operator" limit:"24MiB" does:"Set the retained message of a topic."`
 	// The name is the topic filter.
 	ClearRetained Do[string, RetainedCleared] `post:"retained/clear" role:"operator" does:"Clear the retained messages of all topics that match a filter."`
 }
@@ -194,18 +186,15 @@ type Security struct {
 	PutUser Do[UserSet, Change] `of:"SetUser, AddUser" rest:"PUT /v1/users/{user}" audit:"user/set" does:"Create or update a user."`
 	// If one user is invalid, none is changed. If the cluster fails midway, repeat the import to finish it.
 	ImportUsers Do[UserImport, UserImportResult] `post:"user/import" limit:"4MiB" does:"Add or update users in bulk."`
-	RemoveUser  Do[string, Change]               `post:"user/remove" rest:"DELETE /v1/users/{user}" does:"Remove a user and disconnect its clients."`
-	// With a name, only that user is returned.
-	ListUsers Do[string, []User] `get:"user/list" newer:"GET /v1/users" defaults:"" does:"List the users."`
+	RemoveUser  Do[string, Change]               `rest:"DELETE /v1/users/{user}" audit:"user/remove" does:"Remove a user and disconnect its clients."`
 	// Roles that clients get only from a JWT are listed if they have rules.
 	ListRoles Ask[[]RoleUsage] `pages:"/v1/roles" does:"List the roles that users have or that have ACL rules."`
 
 	// It returns 409 if the subject has rules.
-	AddAcl   Do[Acl, Change] `post:"acl/add" limit:"16MiB" does:"Add ACL rules for a subject that has none."`
-	SetAcl   Do[Acl, Change] `post:"acl/set" rest:"PUT /v1/acls/{subject}" limit:"16MiB" does:"Replace the ACL rules of a subject."`
-	ClearAcl Do[Acl, Change] `of:"SetAcl" rest:"DELETE /v1/acls/{subject}" audit:"acl/set" does:"Remove the ACL rules of a subject."`
-	// With a name in the body, only that subject is returned.
-	ListAcls        Do[string, []Acl]            `get:"acl/list" pages:"/v1/acls" defaults:"" does:"List the ACL rules by subject."`
+	AddAcl          Do[Acl, Change]              `post:"acl/add" limit:"16MiB" does:"Add ACL rules for a subject that has none."`
+	SetAcl          Do[Acl, Change]              `rest:"PUT /v1/acls/{subject}" audit:"acl/set" limit:"16MiB" does:"Replace the ACL rules of a subject."`
+	ClearAcl        Do[Acl, Change]              `of:"SetAcl" rest:"DELETE /v1/acls/{subject}" audit:"acl/set" does:"Remove the ACL rules of a subject."`
+	ListAcls        Ask[[]Acl]                   `pages:"/v1/acls" does:"List the ACL rules by subject."`
 	ExplainAcl      Do[AclQuestion, AclAnswer]   `get:"acl/explain" does:"Check whether a user is allowed an action, and show the deciding rule."`
 	TestAcl         Do[AclTest, []AclCaseResult] `get:"acl/test" limit:"16MiB" defaults:"" does:"Evaluate test cases against ACL rules, which need not be the active ones."`
 	ListAclVersions Ask[[]AclVersion]            `get:"acl/history" does:"List the stored versions of the ACL rules, oldest first."`
@@ -215,8 +204,8 @@ type Security struct {
 	// It returns 409 instead of shortening an operator's ban or changing its reason.
 	AddBan    Do[BanRequest, Change] `post:"ban/add" does:"Ban an address, a user or a client ID across the cluster, including clients that are already connected."`
 	PutBan    Do[BanRequest, Change] `rest:"PUT /v1/bans/{kind}/{value}" audit:"ban/add" defaults:"" does:"Ban an address, a user or a client ID, or replace its existing ban."`
-	RemoveBan Do[BanRequest, Change] `post:"ban/remove" rest:"DELETE /v1/bans/{kind}/{value}" does:"Lift a ban."`
-	ListBans  Ask[[]Ban]             `get:"ban/list" pages:"/v1/bans" does:"List the active bans."`
+	RemoveBan Do[BanRequest, Change] `rest:"DELETE /v1/bans/{kind}/{value}" audit:"ban/remove" does:"Lift a ban."`
+	ListBans  Ask[[]Ban]             `pages:"/v1/bans" does:"List the active bans."`
 
 	CreateToken Do[TokenRequest, Token] `post:"token/create" defaults:"" does:"Create a join token for adding nodes."`
 	ListTokens  Ask[[]TokenInfo]        `get:"token/list" does:"List the join tokens."`
@@ -250,5 +239,5 @@ type Security struct {
 	// not_applied finish this by themselves when they return.
 	RetireCA Do[CARequest, CAResult] `post:"ca/retire" defaults:"" does:"Stop trusting a CA that has been replaced."`
 
-	ListAudit Do[AuditQuery, []AuditRecord] `get:"audit/list" pages:"/v1/audit" defaults:"" does:"List the audit records of requested changes, newest first."`
+	ListAudit Do[AuditQuery, []AuditRecord] `pages:"/v1/audit" does:"List the audit records of requested changes, newest first."`
 }

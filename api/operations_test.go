@@ -15,7 +15,7 @@ var tagKey = regexp.MustCompile(`(\w+):"(?:[^"\\]|\\.)*"`)
 // TestTags: a tag with a slip in it would be a route with other rights than meant, or
 // a change that nobody finds in the audit.
 func TestTags(t *testing.T) {
-	known := strings.Fields("does get post rest pages audit role newer event again of limit defaults")
+	known := strings.Fields("does get post rest pages audit role event again of limit defaults")
 	for _, section := range reflect.ValueOf(Operations{}).Fields() {
 		for f := range section.Type().Fields() {
 			for _, key := range tagKey.FindAllStringSubmatch(string(f.Tag), -1) {
@@ -26,12 +26,18 @@ func TestTags(t *testing.T) {
 			if limit := f.Tag.Get("limit"); limit != "" && (limit != fmt.Sprint(parseBodyLimit(limit)>>20, "MiB") || parseBodyLimit(limit) > MaxBodyLimit) {
 				t.Errorf("%s has the limit %q, want a number of MiB up to %d", f.Name, limit, MaxBodyLimit>>20)
 			}
+			if named := f.Tag.Get("get")+f.Tag.Get("post") != ""; named == (f.Tag.Get("rest")+f.Tag.Get("pages") != "") {
+				t.Errorf("%s needs either a name or a resource", f.Name)
+			}
 			if role := f.Tag.Get("role"); f.Tag.Get("does") == "" || role != "" && !Role(role).Valid() {
 				t.Errorf("%s says not what it does, or has the role %q", f.Name, role)
 			}
 		}
 	}
-	changesNothing := []string{"POST /v1/trace", "POST /v1/apply/plan", "POST /v1/user-sheets/plan"} // of the cluster
+	changesNothing := []string{ // of the cluster
+		"POST /v1/trace", "POST /v1/apply/plan", "POST /v1/user-sheets/plan",
+		"POST /v1/acl/explain", "POST /v1/acl/preview", "POST /v1/publish/receipts",
+	}
 	for _, routes := range new(Operations).All() {
 		if len(routes) == 0 {
 			t.Error("an operation has no route")

@@ -34,6 +34,10 @@ const (
 	MaxPageSize     = 1000
 )
 
+// HeaderWholeList, with the value true, asks for the rest of a list in one page. A node builds and sorts the whole list
+// for each page, so the time to read all pages grows with the square of its length.
+const HeaderWholeList = "Mqcluster-Whole-List"
+
 // ListBytes is the total size of names after which a page ends. A single name can have 65,535 bytes.
 const ListBytes = 1 << 20
 

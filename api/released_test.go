@@ -10,9 +10,8 @@ import (
 	"testing"
 )
 
-// TestReleasedAPI: whoever wrote a program against the released API finds all of it:
-// paths, methods, ids, roles, names in the audit, parameters, and the fields of requests
-// and answers with their types.
+// A program that was written against 0.6.0 finds its paths, methods, IDs, roles, names in the audit log,
+// parameters, and fields with their types. The operations that its document marked as deprecated are gone.
 func TestReleasedAPI(t *testing.T) {
 	text, err := OpenAPI()
 	if err != nil {
@@ -28,20 +27,18 @@ func TestReleasedAPI(t *testing.T) {
 			now[k] = append(now[k], "audit="+r.Audit, "audit=") // a route may begin to be audited
 		}
 	}
-	for _, release := range []string{"c8092ea", "799edd5", "b515b8a", "4c379b4", "66ec7b7"} {
-		t.Run(release, func(t *testing.T) { checkPromises(t, release, now) })
-	}
-}
-
-// checkPromises compares the API with a release's file, which has a line for each method and path.
-func checkPromises(t *testing.T, release string, now map[string][]string) {
-	t.Helper()
-	old, err := os.ReadFile("testdata/" + release + ".txt")
+	released, err := os.ReadFile("testdata/released.txt") // a line for each method and path
 	if err != nil {
 		t.Fatal(err)
 	}
-	for line := range strings.Lines(string(old)) {
+	for line := range strings.Lines(string(released)) {
 		operation, all, _ := strings.Cut(strings.TrimSpace(line), ": ")
+		if all == "deprecated" {
+			if now[operation] != nil {
+				t.Errorf("%s was deprecated, and still exists", operation)
+			}
+			continue
+		}
 		for promise := range strings.FieldsSeq(all) {
 			if !slices.Contains(now[operation], promise) {
 				t.Errorf("%s had %s", operation, promise)

@@ -10,9 +10,11 @@ import (
 // one with query:"name" from the query string. The field with the tag path is also the subject of the
 // audit record.
 
-// InQuery in a path stands for the query parameter of the same name, if there is one. The names
-// ".", ".." and "/" do not survive in a path, not even percent-encoded.
+// InQuery in a path stands for the query parameter of the same name, if there is one.
 const InQuery = "-"
+
+// namesInQuery do not survive in a path, not even percent-encoded. GET /v1/retained/list is not a topic's route.
+var namesInQuery = []string{"", ".", "..", "/", "list"}
 
 // Named is the body of a request that consists of one name.
 type Named struct {
@@ -31,8 +33,8 @@ type (
 	Validator interface{ Validate() error }
 	// SecretHolder overwrites its passwords when the operation has returned.
 	SecretHolder interface{ WipeSecrets() }
-	// LimitedQuery has a limit of its own, which must not apply when the server cuts the pages.
-	LimitedQuery interface{ RemoveLimit(PageQuery) }
+	// LimitedQuery is for a list that is too long to build whole, so its operation must know the page.
+	LimitedQuery interface{ SetPage(PageQuery) }
 	// AuditSubjecter names the subject of its audit record, in place of its fields with the tag path.
 	AuditSubjecter interface{ AuditSubject() string }
 	// AuditDetailer describes the change for its audit record, without passwords, hashes and keys.

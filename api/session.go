@@ -36,7 +36,7 @@ type Traffic struct {
 	KeepAlive int    `json:"keep_alive_s"`       // the keep-alive interval; 0 if there is none
 	Quiet     int64  `json:"quiet_ms"`           // the time since its last packet
 
-	Totals *ConnectionTotals `json:"totals,omitempty"` // its traffic; absent if its node's version does not count it
+	Totals *ConnectionTotals `json:"totals,omitempty"` // its traffic; absent if its node did not respond
 }
 
 // ConnectionTotals counts the traffic of a connection since it began.
@@ -99,15 +99,6 @@ type SessionState struct {
 
 // MaxWaiting is the limit up to which SessionState.Waiting is counted.
 const MaxWaiting = 10_000
-
-// SessionRequest selects sessions.
-type SessionRequest struct {
-	Prefix string `json:"prefix"`          // return only client IDs that begin with this text
-	Limit  int    `json:"limit"`           // the maximum number of sessions; default 1000
-	After  string `json:"after,omitempty"` // return only client IDs after this one; ignored with sort
-	Sort   string `json:"sort,omitempty"`  // one of: queue, bytes or oldest; default: by client ID
-	State  string `json:"state,omitempty"` // one of: connected or away (offline)
-}
 
 // Session is a client's session.
 type Session struct {

@@ -146,7 +146,7 @@ func (s *survey) answer(a *Action) error {
 		for _, alarm := range cluster.Alarms {
 			fmt.Fprintf(a.Err, "alarm %s: %s\n", alarm.Kind, escape.Line(alarm.Text))
 		}
-		fmt.Fprintf(a.Err, "the nodes %s are ready and run version %s\n", strings.Join(s.reached(), ", "), cluster.Release())
+		fmt.Fprintf(a.Err, "the nodes %s are ready and run version %s\n", strings.Join(s.reached(), ", "), cluster.Version)
 		for _, name := range s.unreached() {
 			fmt.Fprintf(a.Err, "warning: host %s is down and keeps its old files and secrets: run terraform apply again as soon as it returns\n", name)
 		}

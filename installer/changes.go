@@ -92,7 +92,7 @@ func (s *survey) printChanges(out io.Writer) {
 		r := s.reports[name]
 		changes := slices.Clone(r.Changes)
 		if r.Status != nil && !r.RunsPackage {
-			changes = append(changes, "the package replaces the running program, of version "+r.Status.Release())
+			changes = append(changes, "the package replaces the running program, of version "+r.Status.Version)
 		}
 		if r.NeedsRestart {
 			changes = append(changes, "the node is drained and restarted")

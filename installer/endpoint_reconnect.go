@@ -106,16 +106,14 @@ func (visit visitor) ifIPv4(address string) {
 
 // eachConnected visits the clients that the cluster knows as connected.
 func eachConnected(ctx context.Context, c *api.Client, visit visitor) error {
-	const pageSize = 20_000
-	for q := (api.SessionRequest{State: api.SessionConnected, Limit: pageSize}); ; {
-		page, err := c.ListSessions(ctx, q)
-		if err != nil || len(page) == 0 {
-			return err
-		}
-		for _, s := range page {
+	for q := (api.SessionQuery{State: api.SessionConnected, Limit: api.MaxPageSize}); ; {
+		page, err := c.SessionPage(ctx, q)
+		for _, s := range page.Items {
 			visit.ifIPv4(s.Address)
 		}
-		q.After = page[len(page)-1].Client
+		if q.Cursor = page.Next; err != nil || q.Cursor == "" {
+			return err
+		}
 	}
 }
 

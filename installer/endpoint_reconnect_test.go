@@ -38,11 +38,11 @@ func TestTickleChecksum(t *testing.T) {
 
 func TestAllPagesOfClientsAreRead(t *testing.T) {
 	c := &api.Client{}
-	c.ListSessions = func(_ context.Context, q api.SessionRequest) ([]api.Session, error) {
-		return map[string][]api.Session{
-			"":   {{Client: "$connector"}, {Client: "d1", Address: "10.0.1.1:1001"}},
-			"d1": {{Client: "d2", Address: "[2001:db8::1]:1002"}, {Client: "d3", Address: "10.0.1.3:1003"}},
-		}[q.After], nil
+	c.SessionPage = func(_ context.Context, q api.SessionQuery) (api.Page[api.SessionState], error) {
+		return map[string]api.Page[api.SessionState]{
+			"":   {Items: []api.SessionState{{Client: "$connector"}, {Client: "d1", Address: "10.0.1.1:1001"}}, Next: "d1"},
+			"d1": {Items: []api.SessionState{{Client: "d2", Address: "[2001:db8::1]:1002"}, {Client: "d3", Address: "10.0.1.3:1003"}}},
+		}[q.Cursor], nil
 	}
 	c.ListDevices = func(_ context.Context, q api.DeviceQuery) (api.DevicePage, error) {
 		return map[string]api.DevicePage{

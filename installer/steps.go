@@ -214,7 +214,7 @@ func (h *host) finish(ctx context.Context, w *wanted) error {
 		case !status.Ready():
 			return fmt.Errorf("the node is not ready: %s", strings.Join(status.Reasons, "; "))
 		}
-		version = status.Release()
+		version = status.Version
 		return nil
 	})
 	if err != nil {

@@ -118,8 +118,8 @@ func (s *importSender) sendACLs(all []api.Acl) error {
 func (s *importSender) isInCluster(l api.Acl) bool {
 	ctx, done := s.newContext()
 	defer done()
-	has, err := s.client.ListAcls(ctx, tenancy.Subject(s.plan.tenant, l.Subject))
-	return err == nil && len(has) == 1 && slices.Equal(has[0].Rules, l.Rules)
+	has, err := s.client.AclOf(ctx, tenancy.Subject(s.plan.tenant, l.Subject))
+	return err == nil && slices.Equal(has.Rules, l.Rules)
 }
 
 func (s *importSender) sendSessions() error {

@@ -79,7 +79,7 @@ type State struct {
 	Refused      int64     `json:"refused"`            // the number of stored messages that it could not deliver
 	MaxMessages  int64     `json:"max_messages"`       // its queue limit in messages: its own, or else the cluster's
 	MaxBytes     int64     `json:"max_bytes"`          // its queue limit in bytes
-	Counts       *Counts   `json:"counts,omitempty"`   // where its messages are; absent until every node is upgraded
+	Counts       *Counts   `json:"counts,omitempty"`   // where its messages are
 	Backfill     *Backfill `json:"backfill,omitempty"` // progress of a sink that was created with since
 }
 

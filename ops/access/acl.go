@@ -227,12 +227,8 @@ func (s *Service) subjectWarnings(subject string) []error {
 	return subjectWarnings(s.Store.Policy(), subject, s.ExternalLogins())
 }
 
-// ListAcls returns the rules of a subject, or those of all subjects for the empty one.
-func (s *Service) ListAcls(_ context.Context, subject string) (out []api.Acl, _ error) {
-	if subject != "" {
-		now, err := ACLKind.Load(s.Store, subject)
-		return []api.Acl{{Subject: subject, Rules: ruleTexts(now.ACLs[subject].GetRules())}}, err
-	}
+// ListAcls returns the rules of all subjects.
+func (s *Service) ListAcls(context.Context) (out []api.Acl, _ error) {
 	for _, a := range s.Store.ACLs() {
 		out = append(out, api.Acl{Subject: a.Subject, Rules: ruleTexts(a.Rules)})
 	}

@@ -39,7 +39,7 @@ func TestRolesOfEveryClientCount(t *testing.T) {
 		t.Errorf("the role's users are %v", users)
 	}
 	// mqcluster doctor looks for unused rules in this list.
-	if users, _ := s.ListUsers(t.Context(), ""); !slices.Equal(users[0].Origin.Roles, []string{"base", "meter"}) {
+	if users, _ := s.FindUsers(t.Context(), api.UserQuery{}); !slices.Equal(users[0].Origin.Roles, []string{"base", "meter"}) {
 		t.Errorf("the user is listed with %q", users[0].Origin.Roles)
 	}
 	if warnings := subjectWarnings(n.Store.Policy(), "role:meter", false); len(warnings) > 0 {

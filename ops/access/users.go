@@ -76,7 +76,7 @@ func (s *Service) Register(o *api.Operations) {
 	s.aclTestSlot = make(chan struct{}, 1)
 	s.lossesRPC = cluster.Serve(s.Cluster, "/v1/losses", s.previewLocalLosses).WithSlowTimeout()
 	o.AddUser, o.SetUser, o.RemoveUser = s.AddUser, s.SetUser, s.RemoveUser
-	o.ListUsers, o.FindUsers, o.ShowUser = s.ListUsers, s.FindUsers, s.ShowUser
+	o.FindUsers, o.ShowUser = s.FindUsers, s.ShowUser
 	o.ListRoles = s.ListRoles
 	o.ImportUsers, o.PlanSheet, o.ImportSheet = s.ImportUsers, s.PlanSheet, s.ImportSheet
 	o.AddAcl, o.SetAcl, o.EditAcl = s.AddAcl, s.SetAcl, s.EditAcl
@@ -244,21 +244,6 @@ func (s *Service) RemoveUser(ctx context.Context, name string) (api.Change, erro
 		change.Warn(fault.RemovedUserJWTWorks.New())
 	}
 	return change, err
-}
-
-// ListUsers returns the user with a name, or all users for the empty name.
-func (s *Service) ListUsers(ctx context.Context, name string) (out []api.User, _ error) {
-	if name != "" {
-		detail, err := s.ShowUser(ctx, name)
-		return []api.User{detail.User}, err
-	}
-	records, policy := s.Store.Users(), s.Store.Policy()
-	roles := policy.Roles()
-	for _, rec := range records {
-		u, _ := policy.User(rec.Name)
-		out = append(out, s.toAPIUser(rec, u, roles))
-	}
-	return out, nil
 }
 
 // FindUsers returns the users in no particular order.

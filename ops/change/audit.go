@@ -1,6 +1,7 @@
 package change
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
@@ -41,44 +42,30 @@ func (s *Service) Audited(ctx context.Context, a *api.Asked, refused error) {
 	}
 }
 
-const (
-	defaultAuditLimit = 100
-	maxAuditLimit     = 40_000 // all that the cluster keeps without audit.max_age
-)
-
-// ListAudit returns the matching audit records, newest first.
+// ListAudit returns the matching audit records, newest first, up to q.Limit on each side of the cursor.
 func (s *Service) ListAudit(ctx context.Context, q api.AuditQuery) ([]api.AuditRecord, error) {
-	if q.Limit <= 0 {
-		q.Limit = defaultAuditLimit
-	}
-	q.Limit = min(q.Limit, maxAuditLimit)
+	limit := cmp.Or(q.Limit, api.MaxAuditRecords)
 	var out []api.AuditRecord
 	earlier := 0 // the records in out that precede the requested page, and only count towards its total
 	err := s.Store.Audit(listing.UntilCancelled(ctx, func(r *logpb.Audit) bool {
 		by := r.By
-		at := s.Store.Wall(r.Stamp)
-		if at.Before(q.Since) {
-			return false
-		}
-		if !strings.Contains(by.GetActor(), q.Actor) || !strings.HasPrefix(by.GetOperation(), q.Operation) || q.Refused && r.Outcome == "" {
+		if !strings.HasPrefix(by.GetOperation(), q.Operation) || q.Refused && r.Outcome == "" {
 			return true
 		}
-		// Earlier releases stored secrets. The filter must not reveal them either.
-		if subject := redact.Text(by.GetSubject()); strings.Contains(subject, q.Subject) {
-			record := api.AuditRecord{
-				Index: r.Pos, At: at, Actor: by.GetActor(), Node: by.GetNode(), Operation: by.GetOperation(),
-				Subject: subject, Detail: redact.Text(by.GetDetail()), Refused: redact.Text(r.Outcome),
-				Coded: api.Coded{Code: fault.Code(r.Code), Args: fault.Args(r.Args).Redacted()},
-			}
-			switch {
-			case !record.Matches(q.Page.Search):
-			case record.PageKey() > q.Page.Cursor:
-				out = append(out, record)
-			case earlier < q.Limit:
-				out, earlier = append(out, record), earlier+1
-			}
+		// Stored records can contain secrets. The search must not reveal them either.
+		record := api.AuditRecord{
+			Index: r.Pos, At: s.Store.Wall(r.Stamp), Actor: by.GetActor(), Node: by.GetNode(), Operation: by.GetOperation(),
+			Subject: redact.Text(by.GetSubject()), Detail: redact.Text(by.GetDetail()), Refused: redact.Text(r.Outcome),
+			Coded: api.Coded{Code: fault.Code(r.Code), Args: fault.Args(r.Args).Redacted()},
 		}
-		return len(out)-earlier < q.Limit
+		switch {
+		case !record.Matches(q.Page.Search):
+		case record.PageKey() > q.Page.Cursor:
+			out = append(out, record)
+		case earlier < limit:
+			out, earlier = append(out, record), earlier+1
+		}
+		return len(out)-earlier < limit
 	}))
 	if err != nil {
 		return nil, err

@@ -77,7 +77,7 @@ func (s *Service) Register(o *api.Operations) {
 	s.subscriptionsRPC = cluster.Serve(s.Cluster, "/v1/subscriptions", s.handleSubscriptions)
 	s.problemsRPC = cluster.Serve(s.Cluster, "/v1/problems", s.handleProblems)
 	o.Connections, o.WatchClients, o.KickClient = s.Connections, s.WatchClients, s.KickClient
-	o.SessionPage, o.ListSessions, o.ShowSession = s.SessionPage, s.ListSessions, s.ShowSession
+	o.SessionPage, o.ShowSession = s.SessionPage, s.ShowSession
 	o.EndSession, o.PurgeSession, o.QueuedMessages = s.EndSession, s.PurgeSession, s.QueuedMessages
 	o.Problems = s.Problems
 }

@@ -21,8 +21,8 @@ func TestImportedQueueIsNotASubscription(t *testing.T) {
 	if err != nil || shown.Subscriptions != 1 || len(shown.Subs) != 1 || shown.Subs[0].Filter != "down" || shown.Queued != 2 {
 		t.Errorf("session show: %+v, %v", shown, err)
 	}
-	list, err := svc.ListSessions(t.Context(), api.SessionRequest{})
-	if err != nil || len(list) != 1 || list[0].Subscriptions != 1 {
+	list, err := svc.SessionPage(t.Context(), api.SessionQuery{Limit: 10})
+	if err != nil || len(list.Items) != 1 || list.Items[0].Subscriptions != 1 {
 		t.Errorf("session list: %+v, %v", list, err)
 	}
 }

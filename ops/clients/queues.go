@@ -65,9 +65,7 @@ func (s *Service) fillStoredQueues(ctx context.Context, page []api.SessionState)
 }
 
 // pageByQueue returns a page of the sessions that keep accepts, ordered by their queues as q.Sort says.
-// nameBytes limits the total size of their client IDs.
-func (s *Service) pageByQueue(ctx context.Context, q api.SessionQuery, nameBytes int,
-	keep func(fsm.SessionBrief) bool) (page api.Page[api.SessionState], err error) {
+func (s *Service) pageByQueue(ctx context.Context, q api.SessionQuery, keep func(fsm.SessionBrief) bool) (page api.Page[api.SessionState], err error) {
 	order := fsm.QueueOrder(q.Sort)
 	if !order.Valid() {
 		return page, fault.Errorf(fault.Invalid, "sort is %q: use queue, bytes or oldest", q.Sort)
@@ -88,6 +86,7 @@ func (s *Service) pageByQueue(ctx context.Context, q api.SessionQuery, nameBytes
 	}
 	page.Total = new(len(names))
 	names = names[:0]
+	nameBytes := api.PageBytes(ctx, api.ListBytes)
 	for _, b := range all {
 		if len(names) == q.Limit || nameBytes <= 0 {
 			page.Next = order.Cursor(all[len(names)-1])

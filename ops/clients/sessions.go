@@ -1,7 +1,6 @@
 package clients
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -129,43 +128,6 @@ func (s *Service) PurgeSession(ctx context.Context, client string) (out api.Sess
 	return out, err
 }
 
-// ListSessions is the older form of SessionPage: it filters by client ID prefix and returns no cursor.
-func (s *Service) ListSessions(ctx context.Context, r api.SessionRequest) ([]api.Session, error) {
-	if r.Limit <= 0 {
-		r.Limit = 1000
-	}
-	if err := checkSessionState(r.State); err != nil {
-		return nil, err
-	}
-	wanted := func(sess fsm.SessionBrief) bool {
-		return strings.HasPrefix(sess.Client, r.Prefix) && (r.State == "" || (sess.Node != "") == (r.State == api.SessionConnected))
-	}
-	var list []api.SessionState
-	var err error
-	if r.Sort != "" {
-		var page api.Page[api.SessionState]
-		// The response has no cursor, so its size limit must not shrink because of other requests.
-		page, err = s.pageByQueue(ctx, api.SessionQuery{Sort: r.Sort, Limit: r.Limit}, api.ListBytes, wanted)
-		list = page.Items
-	} else {
-		size := 0
-		s.Store.EachSession(listing.UntilCancelled(ctx, func(sess fsm.SessionBrief) bool {
-			if !wanted(sess) || r.After != "" && sess.Client <= r.After {
-				return true
-			}
-			list = append(list, s.SessionState(sess))
-			size += len(sess.Client) + len(sess.User)
-			return len(list) < r.Limit && size < api.ListBytes
-		}))
-		err = s.FillQueues(ctx, list)
-	}
-	var out []api.Session
-	for _, sess := range list {
-		out = append(out, sess.Session)
-	}
-	return out, cmp.Or(err, ctx.Err())
-}
-
 // EndSession deletes a session with its subscriptions and queue, and closes its connection.
 func (s *Service) EndSession(ctx context.Context, client string) (api.Change, error) {
 	if err := s.requireAdminIfInternal(ctx, client); err != nil {
@@ -227,7 +189,7 @@ func (s *Service) SessionPage(ctx context.Context, q api.SessionQuery) (api.Page
 			(listing.ContainsFold(id, part) || listing.ContainsFold(sess.User, part))
 	}
 	if q.Sort != "" {
-		return s.pageByQueue(ctx, q, api.PageBytes(ctx, api.ListBytes), func(sess fsm.SessionBrief) bool { _, ok := keep(sess); return ok })
+		return s.pageByQueue(ctx, q, func(sess fsm.SessionBrief) bool { _, ok := keep(sess); return ok })
 	}
 	page, err := pageSessions(ctx, s, q.Cursor, q.Limit, keep)
 	if err != nil {

@@ -317,9 +317,9 @@ func (s *Service) DeviceAccess(ctx context.Context, client string) (out api.Devi
 	if s.Store.User(row.User) == nil {
 		return out, nil
 	}
-	users, err := s.Access.ListUsers(ctx, row.User)
+	account, err := s.Access.ShowUser(ctx, row.User)
 	if err == nil {
-		out.Account = &users[0]
+		out.Account = &account.User
 	}
 	return out, err
 }

@@ -72,7 +72,7 @@ func (s *Service) Register(o *api.Operations) {
 	s.topicsRPC = cluster.Serve(s.Cluster, "/v1/topics", s.localTopicRates)
 	o.Publish, o.PublishReport, o.Tail = s.Publish, s.PublishReport, s.Tail
 	o.Topics, o.Routes, o.Retained = s.Topics, s.Routes, s.Retained
-	o.RetainedAt, o.CountRetained, o.SetRetained = s.RetainedAt, s.CountRetained, s.SetRetained
+	o.RetainedAt, o.CountRetained = s.RetainedAt, s.CountRetained
 	o.ClearRetained, o.ClearDelayed = s.ClearRetained, s.ClearDelayed
 	o.Request, o.ListDelayed, o.CancelDelayed = s.Request, s.ListDelayed, s.CancelDelayed
 }
@@ -137,13 +137,14 @@ func (s *Service) Publish(ctx context.Context, m api.Message) (api.Published, er
 		return api.Published{}, err
 	}
 	r, err := s.proposeMessage(ctx, m)
+	var applied api.Change
 	if err == nil && m.AwaitAllNodes {
-		_, err = s.Changes.AwaitApplied(ctx, r.Pos.Index())
+		applied, err = s.Changes.AwaitApplied(ctx, r.Pos.Index())
 	}
 	if err != nil {
 		return api.Published{}, err
 	}
-	return api.Published{Index: r.Pos.Index(), Matched: r.Matched}, nil
+	return api.Published{Index: r.Pos.Index(), Matched: r.Matched, NotApplied: applied.NotApplied}, nil
 }
 
 // proposeMessage commits a publish command.

@@ -38,22 +38,6 @@ func (s *Service) eachRetained(ctx context.Context, filter string, after []byte,
 	return ctx.Err()
 }
 
-// SetRetained publishes a retained message and waits until the members have applied it.
-func (s *Service) SetRetained(ctx context.Context, r api.RetainedSet) (api.Change, error) {
-	if err := checkPublishTopic(r.Topic); err != nil {
-		return api.Change{}, err
-	}
-	m := api.Message{Topic: r.Topic, Payload: r.Payload, QoS: int(r.QoS), Retain: true}
-	if r.Expiry > 0 {
-		m.Expiry = &r.Expiry
-	}
-	out, err := s.Publish(ctx, m)
-	if err != nil {
-		return api.Change{}, err
-	}
-	return s.Changes.AwaitApplied(ctx, out.Index)
-}
-
 // ClearRetained deletes the retained messages that match filter, by publishing an empty one to each topic.
 func (s *Service) ClearRetained(ctx context.Context, filter string) (out api.RetainedCleared, err error) {
 	out.NotApplied = []string{}
@@ -119,8 +103,7 @@ func (s *Service) Retained(ctx context.Context, q api.RetainedQuery) (page api.P
 		return true
 	})
 	if full {
-		last := page.Items[len(page.Items)-1].Topic
-		page.Next = base64.RawURLEncoding.EncodeToString(topics.AppendTopicKey(nil, last))
+		page.Next = api.RetainedCursor(page.Items[len(page.Items)-1].Topic)
 	}
 	return page, err
 }

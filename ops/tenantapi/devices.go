@@ -19,7 +19,7 @@ func (d Deps) addDevices(o *api.Operations) {
 	o.ShowSession = ofClient(d, park.ShowSession, scope.shortenSession)
 	o.ForgetDevice, o.KickClient = ofClient(d, park.ForgetDevice, nil), ofClient(d, park.KickClient, nil)
 	o.EndSession, o.PurgeSession = ofClient(d, park.EndSession, nil), ofClient(d, park.PurgeSession, nil)
-	o.SessionPage, o.ListSessions = do(d, scope.sessionPage), do(d, scope.listSessions)
+	o.SessionPage = do(d, scope.sessionPage)
 	o.QueuedMessages, o.Receipts = do(d, scope.queuedMessages), do(d, scope.receipts)
 	o.Problems = do(d, scope.problems)
 }
@@ -95,12 +95,6 @@ func (s scope) sessionPage(ctx context.Context, q api.SessionQuery) (api.Page[ap
 	}
 	page.Items = keep(page.Items, func(one *api.SessionState) bool { return s.shortenListed(&one.Session) })
 	return page, err
-}
-
-func (s scope) listSessions(ctx context.Context, r api.SessionRequest) ([]api.Session, error) {
-	r.Prefix, r.After = tenancy.ClientID(s.Name, r.Prefix), s.storedClient(r.After)
-	all, err := s.Park.ListSessions(ctx, r)
-	return keep(all, s.shortenListed), err
 }
 
 func (s scope) shortenListed(one *api.Session) (isOwn bool) {

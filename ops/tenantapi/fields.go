@@ -40,7 +40,7 @@ var shownFields = map[string]string{ //nolint:gosec // names of fields, not cred
 	"api.Page":                "Items Next Total",
 	"api.Peer":                "User Address Node",
 	"api.PublishReport":       "Position Matched Connected Queued Dropped Recipients Unreachable Receipts TenantOnly",
-	"api.Published":           "Index Matched NotFound Position",
+	"api.Published":           "Index Matched NotFound NotApplied Position",
 	"api.Queue":               "Queued QueuedBytes More Oldest Full Expired",
 	"api.QueuedMessage":       "Position At Topic QoS Publisher Expires Size Payload",
 	"api.Quota":               "MessageRate ByteRate Connections Subscriptions PacketSize Inflight TopicLevels",

@@ -17,7 +17,7 @@ import (
 )
 
 func (d Deps) addMessages(o *api.Operations) {
-	o.Publish, o.PublishReport, o.SetRetained = do(d, scope.publish), do(d, scope.publishReport), do(d, scope.setRetained)
+	o.Publish, o.PublishReport = do(d, scope.publish), do(d, scope.publishReport)
 	o.Retained, o.RetainedAt, o.ClearRetained = do(d, scope.retained), do(d, scope.retainedAt), do(d, scope.clearRetained)
 	o.RecordedMessages, o.Tail = do(d, scope.recordedMessages), d.tail
 	o.Request, o.ListDelayed, o.CancelDelayed = do(d, scope.request), do(d, scope.listDelayed), unchanged(d, d.Park.CancelDelayed)
@@ -153,14 +153,6 @@ func (s scope) delayedFilter(short string) string {
 	return s.Filter(short)
 }
 
-func (s scope) setRetained(ctx context.Context, r api.RetainedSet) (api.Change, error) {
-	m := api.Message{Topic: r.Topic, Payload: r.Payload, Retain: true}
-	return send(ctx, s, m, func(ctx context.Context, stored api.Message) (api.Change, error) {
-		r.Topic = stored.Topic
-		return s.Park.SetRetained(ctx, r)
-	})
-}
-
 func (s scope) clearRetained(ctx context.Context, filter string) (none api.RetainedCleared, _ error) {
 	if tenancy.IsBroadcast(filter) {
 		return none, fault.Errorf(fault.Denied, "the messages under $park are the park's, and cannot be cleared for a tenant")
@@ -195,7 +187,7 @@ func translateCursor(cursor string, translate func(topic string) string) string 
 	if encodingErr != nil || keyErr != nil {
 		return cursor
 	}
-	return base64.RawURLEncoding.EncodeToString(topics.AppendTopicKey(nil, translate(topic)))
+	return api.RetainedCursor(translate(topic))
 }
 
 func (s scope) retainedAt(ctx context.Context, topic string) (api.RetainedMessage, error) {

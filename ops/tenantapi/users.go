@@ -1,7 +1,6 @@
 package tenantapi
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -16,9 +15,9 @@ import (
 func (d Deps) addUsers(o *api.Operations) {
 	o.AddUser, o.SetUser, o.ImportUsers = do(d, scope.addUser), do(d, scope.setUser), do(d, scope.importUsers)
 	o.RemoveUser, o.ShowUser = ofUser(d, d.Park.RemoveUser), do(d, scope.showUser)
-	o.FindUsers, o.ListUsers = do(d, scope.findUsers), do(d, scope.listUsers)
+	o.FindUsers = do(d, scope.findUsers)
 	o.AddAcl, o.SetAcl = ofSubject(d, d.Park.AddAcl), ofSubject(d, d.Park.SetAcl)
-	o.EditAcl, o.PreviewAcl, o.ListAcls = do(d, scope.editACL), do(d, scope.previewACL), do(d, scope.listACLs)
+	o.EditAcl, o.PreviewAcl, o.ListAcls = do(d, scope.editACL), do(d, scope.previewACL), ask(d, scope.listACLs)
 
 	// These work on a view of the policy that has only the tenant of the request.
 	o.ListRoles = ask(d, func(s scope, ctx context.Context) ([]api.RoleUsage, error) { return s.Park.ListRoles(ctx) })
@@ -97,15 +96,6 @@ func (s scope) findUsers(ctx context.Context, q api.UserQuery) ([]api.User, erro
 	return s.Park.FindUsers(ctx, q)
 }
 
-func (s scope) listUsers(ctx context.Context, name string) ([]api.User, error) {
-	if name != "" {
-		return ofUser(s.Deps, s.Park.ListUsers)(ctx, name)
-	}
-	all, err := s.findUsers(ctx, api.UserQuery{})
-	slices.SortFunc(all, func(a, b api.User) int { return cmp.Compare(a.Name, b.Name) })
-	return all, err
-}
-
 // ofSubject adapts an operation that changes the rules of a subject.
 func ofSubject(d Deps, operation api.Do[api.Acl, api.Change]) api.Do[api.Acl, api.Change] {
 	return do(d, func(s scope, ctx context.Context, r api.Acl) (api.Change, error) {
@@ -147,11 +137,8 @@ func (s scope) showUser(ctx context.Context, name string) (api.UserDetail, error
 	return u, err
 }
 
-func (s scope) listACLs(ctx context.Context, subject string) ([]api.Acl, error) {
-	if subject != "" {
-		subject = tenancy.Subject(s.Name, subject)
-	}
-	all, err := s.Park.ListAcls(ctx, subject)
+func (s scope) listACLs(ctx context.Context) ([]api.Acl, error) {
+	all, err := s.Park.ListAcls(ctx)
 	return keep(all, func(a *api.Acl) bool {
 		tenant, short := tenancy.SplitSubject(a.Subject)
 		a.Subject = short

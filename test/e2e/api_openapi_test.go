@@ -94,7 +94,7 @@ func (s *specSite) prepareRoute(route string) (values harness.Fields) {
 	switch route {
 	case "POST /v1/acl/add", "POST /v1/user/add":
 		return harness.Fields{"name": "added", "subject": "role:added"}
-	case "POST /v1/acl/preview", "GET /v1/acl/preview", "POST /v1/acls/{subject}/edit":
+	case "POST /v1/acl/preview", "POST /v1/acls/{subject}/edit":
 		return harness.Fields{"subject": "role:edited"}
 	case "POST /v1/acl/rollback":
 		var versions []struct{ Version uint64 }
@@ -105,11 +105,6 @@ func (s *specSite) prepareRoute(route string) (values harness.Fields) {
 	case "POST /v1/session/password":
 		create("PUT", "users/person", harness.Fields{"password_text": "before", "roles": []string{"api-viewer"}})
 		return harness.Fields{"user": "person", "password": "before", "new_password": "after"}
-	case "POST /v1/user/remove":
-		return harness.Fields{"name": "added"}
-	case "POST /v1/session/end", "POST /v1/session/kick":
-		s.node.Connect(harness.Persistent("ended", 3600))
-		return harness.Fields{"name": "ended"}
 	case "POST /v1/token/revoke":
 		create("POST", "token/create", nil)
 		return harness.Fields{"name": made.ID}

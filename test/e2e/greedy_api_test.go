@@ -41,7 +41,7 @@ func (p *greedyPeer) asks(ctx context.Context, n int, url string, paths ...strin
 }
 
 func listsFast(ctx context.Context, p *greedyPeer) error {
-	p.asks(ctx, 32, "https://"+p.API, "/v1/audit?limit=1000", "/v1/bans", "/v1/audit/list", "/v1/clients", "/v1/users", "/v1/topics", "/v1/checkup")
+	p.asks(ctx, 32, "https://"+p.API, "/v1/audit?limit=1000", "/v1/bans", "/v1/cert/list", "/v1/clients", "/v1/users", "/v1/topics", "/v1/checkup")
 	return nil
 }
 
@@ -56,7 +56,7 @@ func listingsNotRead(ctx context.Context, p *greedyPeer) error {
 	})
 	p.each(ctx, 32, func(int) {
 		if conn, err := p.dialTLS(ctx, p.API); err == nil {
-			_, _ = conn.Write(p.request("POST", "/v1/retained/list", `{"filter":"greedy/listed/#"}`))
+			_, _ = conn.Write(p.request("GET", "/v1/retained?limit=1000&filter=greedy/listed/%23", ""))
 		}
 	})
 	return nil

@@ -288,7 +288,7 @@ func longClientIDs(ctx context.Context, p *greedyPeer) error {
 		}
 	})
 	p.each(ctx, 16, func(i int) {
-		path := []string{"/v1/sessions?limit=1000", "/v1/clients?limit=1000", "/v1/session/list", "/v1/top"}[i%4]
+		path := []string{"/v1/sessions?limit=1000", "/v1/clients?limit=1000", "/v1/devices?limit=1000", "/v1/top"}[i%4]
 		if conn, err := p.dialTLS(ctx, p.API); err == nil {
 			_, _ = conn.Write(bytes.Repeat(p.request("GET", path, ""), 20))
 		}

@@ -191,7 +191,7 @@ func (h *hostiles) admin() []attack {
 	}
 	return []attack{
 		{"a change by the health port", get(http.MethodPost, "/v1/user/add"), " 404 "},
-		{"users by the health port", get(http.MethodGet, "/v1/user/list"), " 404 "},
+		{"users by the health port", get(http.MethodGet, "/v1/users"), " 404 "},
 		{"a file by the health port", get(http.MethodGet, "/../../../../etc/passwd"), " 307 "}, // to what it means
 		{"the same, without dots", get(http.MethodGet, "/etc/passwd"), " 404 "},
 		{"the admin socket as another user", func(t *testing.T) string {

@@ -110,7 +110,7 @@ func testPeopleDevices(t *testing.T, s *harness.PeopleSite) {
 	harness.Says(t, fmt.Sprint(out, err), "access to the dashboard")
 	admin := s.LogIn("dora", "pw-dora", "admin")
 	harness.Says(t, admin.Ask(n, "POST", "import", harness.Fields{"users": []harness.Fields{{"name": "meter-1", "roles": []string{"api-admin"}}}}), "access to the dashboard")
-	harness.Says(t, admin.Ask(n, "POST", "user/list", harness.Fields{"name": "meter-1"}), "status 404")
+	harness.Says(t, admin.Ask(n, "GET", "users/meter-1", nil), "status 404")
 }
 
 func testPeopleDirectory(t *testing.T, s *harness.PeopleSite) {

@@ -117,9 +117,9 @@ func (n *Node) UsageOf(tenant string) (sum api.UsageRow) {
 func (n *Node) AwaitDisconnected(tenant, client string) {
 	n.T.Helper()
 	Await(n.T, Patience, func() bool {
-		all, err := n.AdminOf(tenant).ListSessions(inprocess.Context(n.T), api.SessionRequest{Prefix: client})
+		all, err := n.AdminOf(tenant).SessionPage(inprocess.Context(n.T), api.SessionQuery{Search: client, State: api.SessionConnected, Limit: api.MaxPageSize})
 		n.Cluster.Must(err)
-		return !slices.ContainsFunc(all, func(s api.Session) bool { return s.Client == client && s.Node != "" })
+		return !slices.ContainsFunc(all.Items, func(s api.SessionState) bool { return s.Client == client })
 	}, func() string { return fmt.Sprintf("%s of tenant %q stays connected", client, tenant) })
 }
 

@@ -53,8 +53,8 @@ export async function laterRelease() {
 export async function mistakes() {
   // @ts-expect-error: the body is required
   await api.POST('/v1/acl/explain');
-  // @ts-expect-error: this GET cannot succeed without a body either
-  await api.GET('/v1/session/show');
+  // @ts-expect-error: a query that needs a body has no GET
+  await api.GET('/v1/acl/explain');
   // @ts-expect-error: no such action
   await api.POST('/v1/acl/explain', { body: { action: 'write', topic: 'a' } });
   // @ts-expect-error: the client is required

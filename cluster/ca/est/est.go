@@ -114,7 +114,7 @@ func (s *server) serveCerts(do func(*http.Request) ([]byte, error)) http.Handler
 
 func (s *server) handleCACerts(r *http.Request) ([]byte, error) {
 	cas, err := s.Authority.CA(r.Context())
-	return cas.ForDevices(), err // A device replaces its ca.pem with these.
+	return cas.DevicePEM, err // A device replaces its ca.pem with these.
 }
 
 func remoteIP(r *http.Request) netip.Addr {

@@ -101,6 +101,15 @@ func readRules(a *cli.Console, path string) ([]string, error) {
 	return rules, nil
 }
 
+// fetchACLs returns the rules of a subject, or those of all subjects for the empty one.
+func fetchACLs(ctx context.Context, c *api.Client, subject string) ([]api.Acl, error) {
+	if subject == "" {
+		return c.ListAcls(ctx)
+	}
+	acl, err := c.AclOf(ctx, subject)
+	return []api.Acl{acl}, err
+}
+
 func aclGetCommand(r *cli.Remote) *cobra.Command {
 	return &cobra.Command{
 		Use:   "get [SUBJECT]",
@@ -110,10 +119,7 @@ format that acl set --file reads.`,
 		Example: "  mqcluster acl get\n  mqcluster acl get role:sensors",
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
 			subject := strings.Join(args, "")
-			acls, err := c.ListAcls(ctx, subject)
-			if acls == nil {
-				acls = []api.Acl{}
-			}
+			acls, err := fetchACLs(ctx, c, subject)
 			return r.Show(acls, err, func() {
 				t := r.Table("SUBJECT RULE")
 				for _, acl := range acls {

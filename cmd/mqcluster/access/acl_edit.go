@@ -121,13 +121,11 @@ func editRules(ctx context.Context, r *cli.Remote, c *api.Client, subject, rule 
 
 func tryEditRules(ctx context.Context, r *cli.Remote, c *api.Client, subject string, rule auth.Rule, edit ruleEditor) (ruleEdit, error) {
 	e := ruleEdit{Change: api.Change{NotApplied: []string{}}, Subject: subject, Rules: []string{}, rule: rule}
-	current := api.Acl{Subject: subject}
-	switch acls, err := cli.CallPaced(ctx, r, c.ListAcls, subject); {
-	case err != nil && !errors.Is(err, fault.ErrNotFound):
+	current, err := cli.CallPaced(ctx, r, c.AclOf, subject)
+	if err != nil && !errors.Is(err, fault.ErrNotFound) {
 		return e, err
-	case len(acls) > 0:
-		current.Rules = acls[0].Rules
 	}
+	current.Subject = subject
 	before, err := current.Parse()
 	if err != nil {
 		return e, fmt.Errorf("%s has a rule that is no longer valid, so replace its rules with mqcluster acl set: %w", subject, err)
@@ -154,10 +152,10 @@ func otherSubjectWarnings(ctx context.Context, c *api.Client, subject string, ru
 	if !ofRole && subject != auth.Everyone {
 		return nil
 	}
-	acls, _ := c.ListAcls(ctx, "") // The rule is stored, so an error only costs the warning.
+	acls, _ := c.ListAcls(ctx) // The rule is stored, so an error only costs the warning.
 	earlier := map[string]bool{}
 	if ofRole {
-		users, _ := c.ListUsers(ctx, "")
+		users, _ := c.FindUsers(ctx, api.UserQuery{})
 		for _, u := range users {
 			if at := slices.Index(u.Roles, role); at >= 0 && u.Tenant == c.Tenant {
 				earlier[auth.UserSubject(u.Name)] = true

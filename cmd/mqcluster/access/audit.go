@@ -3,6 +3,7 @@ package access
 import (
 	"cmp"
 	"context"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -24,7 +25,7 @@ requests it receives to a syslog daemon.`,
 }
 
 func auditListCommand(r *cli.Remote) *cobra.Command {
-	var q api.AuditQuery
+	var q auditFilter
 	var since string
 	cmd := &cobra.Command{
 		Use:   "list",
@@ -35,16 +36,17 @@ func auditListCommand(r *cli.Remote) *cobra.Command {
   mqcluster audit list --actor root --since 7d --refused -o json`,
 		PreRunE: func(*cobra.Command, []string) (err error) {
 			now := time.Now()
-			if q.Since, err = r.ResolveTime("--since", &since, now); err != nil {
+			if q.since, err = r.ResolveTime("--since", &since, now); err != nil {
 				return cli.Usagef("%w", err)
 			}
-			if q.Since.Equal(now) { // A duration of zero means no limit.
-				q.Since = time.Time{}
+			if q.since.Equal(now) { // A duration of zero means no limit.
+				q.since = time.Time{}
 			}
 			return r.ResolvePeriod(&since, new(string))
 		},
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, _ []string) error {
-			records, err := c.ListAudit(ctx, q)
+			q.limit = min(cmp.Or(max(q.limit, 0), defaultAuditLimit), api.MaxAuditRecords)
+			records, err := q.list(ctx, c)
 			err = cli.List(&r.Output, records, err, "TIME ACTOR NODE OPERATION SUBJECT DETAIL RESULT", func(l api.AuditRecord) []any {
 				result := "done"
 				if l.Refused != "" {
@@ -52,16 +54,51 @@ func auditListCommand(r *cli.Remote) *cobra.Command {
 				}
 				return []any{r.TimeText(l.At), l.Actor, l.Node, l.Operation, l.Subject, l.Detail, result}
 			})
-			r.WarnAtLimit(len(records), cmp.Or(max(q.Limit, 0), 100), "raise --limit, or use --since")
+			r.WarnAtLimit(len(records), q.limit, "raise --limit, or use --since")
 			return err
 		}),
 	}
 	f := cmd.Flags()
-	f.StringVar(&q.Actor, "actor", "", "show only actors whose name contains this text")
+	f.StringVar(&q.actor, "actor", "", "show only actors whose name contains this text")
 	f.StringVar(&q.Operation, "operation", "", "show only operations with this prefix, such as user or acl/set")
-	f.StringVar(&q.Subject, "subject", "", "show only subjects whose name contains this text")
+	f.StringVar(&q.subject, "subject", "", "show only subjects whose name contains this text")
 	f.StringVar(&since, "since", "", "show only records from this time on, "+cli.TimeForms)
 	f.BoolVar(&q.Refused, "refused", false, "show only refused requests")
-	f.IntVar(&q.Limit, "limit", 100, "maximum number of records, up to 40000")
+	f.IntVar(&q.limit, "limit", defaultAuditLimit, "maximum number of records, up to 40000")
 	return cmd
+}
+
+const defaultAuditLimit = 100
+
+// auditFilter adds the conditions that the API does not have to those of its query.
+type auditFilter struct {
+	api.AuditQuery
+	actor, subject string
+	since          time.Time
+	limit          int
+}
+
+// list fetches pages, newest first, until it has f.limit matching records or all of them.
+func (f auditFilter) list(ctx context.Context, c *api.Client) (all []api.AuditRecord, _ error) {
+	// The search ignores case and looks at other fields too, so it only narrows the pages.
+	for page := (api.PageQuery{Search: cmp.Or(f.subject, f.actor), Limit: api.MaxPageSize}); ; {
+		found, err := c.AuditPage(ctx, f.AuditQuery, page)
+		if err != nil {
+			return nil, err
+		}
+		for _, record := range found.Items {
+			if record.At.Before(f.since) {
+				return all, nil
+			}
+			if strings.Contains(record.Actor, f.actor) && strings.Contains(record.Subject, f.subject) {
+				all = append(all, record)
+			}
+			if len(all) == f.limit {
+				return all, nil
+			}
+		}
+		if page.Cursor = found.Next; page.Cursor == "" {
+			return all, nil
+		}
+	}
 }

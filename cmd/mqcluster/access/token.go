@@ -81,7 +81,7 @@ func tokenRevokeCommand(r *cli.Remote) *cobra.Command {
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
 			which := args[0]
 			if token, err := mtls.ParseToken(which); err == nil {
-				which = token.ID() // A node of an earlier release would record the secret.
+				which = token.ID() // The secret is neither sent nor printed.
 			}
 			change, err := c.RevokeToken(ctx, which)
 			return r.ShowChange(change, err, "token "+which+" is revoked")

@@ -161,11 +161,11 @@ and that backend is no longer queried for it.` + generateHelp,
 
 // externalBackendOf returns the LDAP or HTTP backend that owns a user, or "" if none does or on error.
 func externalBackendOf(ctx context.Context, c *api.Client, name string) string {
-	users, err := c.ListUsers(ctx, name)
-	if err != nil || len(users) != 1 || users[0].Origin == nil || !(auth.User{Source: users[0].Origin.Source}).Borrowed() {
+	u, err := c.ShowUser(ctx, name)
+	if err != nil || u.Origin == nil || !(auth.User{Source: u.Origin.Source}).Borrowed() {
 		return ""
 	}
-	return users[0].Origin.Source
+	return u.Origin.Source
 }
 
 func setUser(cmd *cobra.Command, r *cli.Remote, request api.UserSet, done string) error {
@@ -192,7 +192,7 @@ func userShowCommand(r *cli.Remote) *cobra.Command {
 		Long:    "Shows one user with its roles.",
 		Example: "  mqcluster user show dev1",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if args[0] == "" { // The API would list all users.
+			if args[0] == "" {
 				return cli.Usagef("the user name is empty: see mqcluster user list")
 			}
 			return showUsers(cmd, r, args[0])
@@ -200,9 +200,18 @@ func userShowCommand(r *cli.Remote) *cobra.Command {
 	}
 }
 
+// fetchUsers returns the user with a name, or all users for the empty name.
+func fetchUsers(ctx context.Context, c *api.Client, name string) ([]api.User, error) {
+	if name == "" {
+		return c.FindUsers(ctx, api.UserQuery{})
+	}
+	u, err := c.ShowUser(ctx, name)
+	return []api.User{u.User}, err
+}
+
 func showUsers(cmd *cobra.Command, r *cli.Remote, name string) error {
 	return r.Call(cmd, func(ctx context.Context, c *api.Client) error {
-		users, err := c.ListUsers(ctx, name)
+		users, err := fetchUsers(ctx, c, name)
 		if len(users) == 1 && !users[0].LastConnect.IsZero() && !r.JSON() {
 			defer fmt.Fprintf(r.Out, "\nLast connected at %s.\n", r.TimeText(users[0].LastConnect))
 		}
@@ -314,7 +323,7 @@ certificate is from your own CA.`,
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
 			from := externalBackendOf(ctx, c, args[0])
 			change, err := c.RemoveUser(ctx, args[0])
-			if err == nil && from != "" {
+			if err == nil && !change.NotFound && from != "" {
 				fmt.Fprintf(r.Err, "warning: the user comes from %s and will be recreated at its next login. To block it, disable it in that backend, or add it to the cluster and disable it.\n", from)
 			}
 			done := "user " + args[0] + " is removed; its ACL rules and sessions are kept, and any certificates that the cluster issued for it are revoked"
@@ -406,12 +415,10 @@ limits take effect at the next connection.`,
 		Example: "  mqcluster user limits dev1 --message-rate 50 --subscriptions 10 --topic-levels 6\n  mqcluster user limits dev1",
 	}
 	cmd.RunE = r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
-		before, _ := c.ListUsers(ctx, args[0]) // This is only for the warning. SetUser reports any error.
+		before, _ := c.ShowUser(ctx, args[0]) // This is only for the warning. SetUser reports any error.
 		change, err := c.SetUser(ctx, api.UserSet{Name: args[0], Quota: &q})
-		if len(before) == 1 {
-			if gone := omittedLimitFlags(before[0].Quota, cmd.Flags().Changed); gone != "" {
-				change.Warnings = append(change.Warnings, "limits that were not specified have been removed: "+gone+". To keep them, repeat the command with these flags too")
-			}
+		if gone := omittedLimitFlags(before.Quota, cmd.Flags().Changed); gone != "" {
+			change.Warnings = append(change.Warnings, "limits that were not specified have been removed: "+gone+". To keep them, repeat the command with these flags too")
 		}
 		return r.ShowChange(change, err, "the limits of user "+args[0]+" are set")
 	})

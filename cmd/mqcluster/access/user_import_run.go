@@ -122,7 +122,7 @@ func (run *importRun) markExistingUsers(ctx context.Context) error {
 	if run.noPassword && !run.certs || !slices.ContainsFunc(run.rows, (*importRow).LacksPassword) {
 		return nil
 	}
-	users, err := callNode(ctx, run, run.client.ListUsers, "")
+	users, err := callNode(ctx, run, run.client.FindUsers, api.UserQuery{})
 	if err != nil {
 		return err
 	}

@@ -45,7 +45,7 @@ func (run *importRun) inspectSavedCerts(ctx context.Context) error {
 	for _, c := range certs {
 		records[c.Serial] = c
 	}
-	users, err := run.client.ListUsers(ctx, "")
+	users, err := run.client.FindUsers(ctx, api.UserQuery{})
 	if err != nil {
 		return err
 	}

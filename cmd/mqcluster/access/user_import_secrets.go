@@ -151,7 +151,7 @@ func (run *importRun) prepareCerts(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := run.files.checkSavedCA(cas.ForDevices()); err != nil {
+	if err := run.files.checkSavedCA(cas.DevicePEM); err != nil {
 		return err
 	}
 	if cas.NeedsPassword && slices.ContainsFunc(run.rows, func(row *importRow) bool { return row.certOnly }) {
@@ -189,7 +189,7 @@ func (run *importRun) issueCerts(ctx context.Context) error {
 	if run.result.Certificates = len(rows); run.dryRun || len(rows) == 0 && !isResumed {
 		return nil
 	}
-	if err := mtls.WritePrivate(run.files.pathOf(caFile), run.cas.ForDevices()); err != nil {
+	if err := mtls.WritePrivate(run.files.pathOf(caFile), run.cas.DevicePEM); err != nil {
 		return err
 	}
 	for done, row := range rows {

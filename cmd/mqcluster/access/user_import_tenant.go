@@ -27,7 +27,7 @@ func (run *importRun) checkTenants(ctx context.Context) error {
 	if err != nil || len(tenants) == 0 {
 		return err
 	}
-	users, err := callNode(ctx, run, run.client.ListUsers, "")
+	users, err := callNode(ctx, run, run.client.FindUsers, api.UserQuery{})
 	if err != nil {
 		return err
 	}

@@ -114,7 +114,7 @@ func (n *importNode) load(text string, o importFlags) (string, error) {
 	c.ListTenants = func(context.Context) ([]api.Tenant, error) { return nil, nil }
 	c.CA = func(context.Context) (api.CACerts, error) { return api.CACerts{PEM: n.ca.CertPEM()}, nil }
 	c.ListCerts = func(context.Context) ([]api.Cert, error) { return n.certs, nil }
-	c.ListUsers = func(context.Context, string) (users []api.User, _ error) {
+	c.FindUsers = func(context.Context, api.UserQuery) (users []api.User, _ error) {
 		for name := range n.passwords {
 			if name != n.unlisted {
 				users = append(users, api.User{Name: name})

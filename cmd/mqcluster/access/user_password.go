@@ -39,10 +39,10 @@ func addWithGeneratedPassword(ctx context.Context, r *cli.Remote, c *api.Client,
 		return fmt.Errorf("%w and keeps its password: to replace that, run mqcluster user passwd %s --%s", err, cli.ShellQuote(request.Name), generateFlag)
 	}
 	// Asking first means that no password is printed for a node that cannot be reached, or for a user that exists.
-	switch _, err := c.ListUsers(ctx, request.Name); {
-	case err == nil && request.Name != "":
+	switch _, err := c.ShowUser(ctx, request.Name); {
+	case err == nil:
 		return exists(fault.UserExists.New(request.Name))
-	case err != nil && !errors.Is(err, fault.ErrNotFound):
+	case !errors.Is(err, fault.ErrNotFound):
 		return err
 	}
 	u, err := generatePassword(ctx, r, c, request.Roles)
@@ -58,14 +58,14 @@ func addWithGeneratedPassword(ctx context.Context, r *cli.Remote, c *api.Client,
 }
 
 func setGeneratedPassword(ctx context.Context, r *cli.Remote, c *api.Client, name string) error {
-	if name == "" { // The API would list all users.
+	if name == "" {
 		return cli.Usagef("the user name is empty: see mqcluster user list")
 	}
-	users, err := c.ListUsers(ctx, name)
-	if err != nil || len(users) == 0 {
-		return cmp.Or(err, fault.UserNotFound.New(name))
+	current, err := c.ShowUser(ctx, name)
+	if err != nil {
+		return err
 	}
-	u, err := generatePassword(ctx, r, c, users[0].Roles)
+	u, err := generatePassword(ctx, r, c, current.Roles)
 	if err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func minPasswordLength(ctx context.Context, r *cli.Remote, c *api.Client, roles 
 			return strconv.Atoi(setting.Value)
 		}
 	}
-	return 0, err // An older node has no such setting.
+	return 0, err
 }
 
 // showGeneratedPassword prints the password, unless err shows that the cluster has not stored it.

@@ -27,7 +27,9 @@ func TestGeneratedPasswordIsPrintedUnlessRefused(t *testing.T) {
 		var out, messages strings.Builder
 		r := &cli.Remote{Output: cli.Output{Console: &cli.Console{Out: &out, Err: &messages}}, Timeout: time.Minute}
 		c, sent := new(api.Client), ""
-		c.ListUsers = func(context.Context, string) ([]api.User, error) { return nil, fault.UserNotFound.New("a") }
+		c.ShowUser = func(context.Context, string) (api.UserDetail, error) {
+			return api.UserDetail{}, fault.UserNotFound.New("a")
+		}
 		c.AddUser = func(_ context.Context, q api.UserAdd) (api.Change, error) {
 			sent = string(q.Password)
 			return api.Change{}, tt.err
@@ -53,7 +55,9 @@ func TestUserAddSaysWhenTheUserExpires(t *testing.T) {
 		var out, messages strings.Builder
 		r := &cli.Remote{Output: cli.Output{Console: &cli.Console{Out: &out, Err: &messages}}, Timeout: time.Minute}
 		c := new(api.Client)
-		c.ListUsers = func(context.Context, string) ([]api.User, error) { return nil, fault.UserNotFound.New("a") }
+		c.ShowUser = func(context.Context, string) (api.UserDetail, error) {
+			return api.UserDetail{}, fault.UserNotFound.New("a")
+		}
 		c.AddUser = func(context.Context, api.UserAdd) (api.Change, error) { return api.Change{}, nil }
 		err := addWithGeneratedPassword(t.Context(), r, c, api.UserAdd{Name: "a", Expires: expires})
 		if err != nil || !strings.HasPrefix(messages.String(), want) || len(strings.Fields(out.String())) != 1 {

@@ -140,9 +140,8 @@ func printList(r *cli.Remote, list api.AlarmList, lang *language) {
 			notes = append(notes, strings.TrimSuffix(by+colon+ack.Note, colon))
 		}
 		fmt.Fprintf(r.Out, "%-5s %s%s\n      %s\n", cmp.Or(a.ID, "-"), lang.levelName(a.Level)+colon, cli.Printable(title), cli.Printable(prose.FormatTimes(text, r.TimeText)))
-		if link := lang.pick(a.Runbook, a.RunbookZH); link != "" { // An older node sends none.
-			fmt.Fprintf(r.Out, lang.pick("      Runbook: %s (mqcluster runbook %s)\n", "      运维手册：%s （mqcluster runbook %s）\n"), cli.Printable(link), cli.Printable(a.Kind))
-		}
+		link := lang.pick(a.Runbook, a.RunbookZH)
+		fmt.Fprintf(r.Out, lang.pick("      Runbook: %s (mqcluster runbook %s)\n", "      运维手册：%s （mqcluster runbook %s）\n"), cli.Printable(link), cli.Printable(a.Kind))
 		if len(notes) > 0 {
 			fmt.Fprintf(r.Out, lang.pick("      (%s)\n", "      （%s）\n"), cli.Printable(strings.Join(notes, lang.pick("; ", "；"))))
 		}

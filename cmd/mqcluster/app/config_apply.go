@@ -107,8 +107,6 @@ func printLockouts(w io.Writer, report *api.LockoutReport) {
 	switch {
 	case report.Error != "":
 		fmt.Fprintln(w, "The devices could not be checked:", cli.Printable(report.Error))
-	case report.Lockouts == nil:
-		fmt.Fprintln(w, "The devices were not checked, because the node runs an earlier release.")
 	case report.Checked > 0 && len(report.Lockouts) == 0:
 		fmt.Fprintf(w, "The change locks out no connected or recently seen device (%d checked).\n", report.Checked)
 	}

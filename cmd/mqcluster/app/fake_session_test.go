@@ -14,12 +14,11 @@ type fakeSessions struct{ *fakeNode }
 // hostile begins with what clears a screen, in two ways, and goes on with a line of its own.
 const hostile = "\x1b[2J\u009b2J\x7f\r\ndone\t\u202e"
 
-func (fakeSessions) ListSessions(_ context.Context, r api.SessionRequest) ([]api.Session, error) {
-	var out []api.Session
-	for i := range r.Limit {
-		out = append(out, api.Session{Client: fmt.Sprint(hostile, i), User: hostile, Address: hostile})
+func (fakeSessions) SessionPage(_ context.Context, q api.SessionQuery) (page api.Page[api.SessionState], _ error) {
+	for i := range q.Limit {
+		page.Items = append(page.Items, api.SessionState{Client: fmt.Sprint(hostile, i), User: hostile, Address: hostile})
 	}
-	return out, nil
+	return page, nil
 }
 
 func (f fakeSessions) EndSession(_ context.Context, client string) (api.Change, error) {

@@ -155,8 +155,9 @@ func (f *fakeNode) operations() api.Operations {
 		Cluster: api.Cluster{
 			Status: f.Status, Leave: f.Leave, Drain: f.Drain, Balance: f.Balance, ListSettings: f.ListSettings, SetSetting: f.SetSetting, Debug: f.Debug, PlanConfig: f.PlanConfig, ApplyConfig: f.ApplyConfig,
 		},
+		Management: api.Management{FindUsers: f.FindUsers, ShowUser: f.ShowUser},
 		Security: api.Security{
-			AddUser: f.AddUser, SetUser: f.SetUser, RemoveUser: f.RemoveUser, ImportUsers: f.ImportUsers, ListUsers: f.ListUsers,
+			AddUser: f.AddUser, SetUser: f.SetUser, RemoveUser: f.RemoveUser, ImportUsers: f.ImportUsers,
 			SetAcl: f.SetAcl, ListAcls: f.ListAcls, ExplainAcl: f.ExplainAcl, TestAcl: f.TestAcl, ListAclVersions: f.ListAclVersions, RollbackAcl: f.RollbackAcl,
 			AddBan: f.AddBan, RemoveBan: f.RemoveBan, ListBans: f.ListBans,
 			CreateToken: f.CreateToken, ListTokens: f.ListTokens, RevokeToken: f.RevokeToken,
@@ -392,17 +393,20 @@ func (f *fakeNode) RemoveUser(_ context.Context, name string) (api.Change, error
 	return f.change(name)
 }
 
-func (f *fakeNode) ListUsers(_ context.Context, name string) ([]api.User, error) {
+func (f *fakeNode) FindUsers(context.Context, api.UserQuery) ([]api.User, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if name != "" {
-		u, found := f.users[name]
-		if !found {
-			return nil, fault.Errorf(fault.NotFound, "%s", "there is no user "+name+": add it with mqcluster user add")
-		}
-		return []api.User{u}, nil
+	return slices.Collect(maps.Values(f.users)), nil
+}
+
+func (f *fakeNode) ShowUser(_ context.Context, name string) (api.UserDetail, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	u, found := f.users[name]
+	if !found {
+		return api.UserDetail{}, fault.Errorf(fault.NotFound, "%s", "there is no user "+name+": add it with mqcluster user add")
 	}
-	return slices.SortedFunc(maps.Values(f.users), func(a, b api.User) int { return cmp.Compare(a.Name, b.Name) }), nil
+	return api.UserDetail{User: u}, nil
 }
 
 func (f *fakeNode) SetAcl(_ context.Context, r api.Acl) (api.Change, error) {
@@ -412,12 +416,9 @@ func (f *fakeNode) SetAcl(_ context.Context, r api.Acl) (api.Change, error) {
 	return f.change(r.Subject)
 }
 
-func (f *fakeNode) ListAcls(_ context.Context, subject string) ([]api.Acl, error) {
+func (f *fakeNode) ListAcls(context.Context) ([]api.Acl, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if subject != "" {
-		return []api.Acl{f.acls[subject]}, nil
-	}
 	return slices.SortedFunc(maps.Values(f.acls), func(a, b api.Acl) int { return cmp.Compare(a.Subject, b.Subject) }), nil
 }
 

@@ -27,7 +27,7 @@ func verbs(t *testing.T) func(args ...string) (out, errs string, code int) {
 	f := &fakeNode{users: map[string]api.User{}, acls: map[string]api.Acl{}, tokens: map[string]api.TokenInfo{}}
 	operations, s := f.operations(), fakeSessions{f}
 	operations.Clients = api.Clients{
-		ListSessions: s.ListSessions, EndSession: s.EndSession, ShowSession: s.ShowSession, KickClient: s.KickClient, PurgeSession: s.PurgeSession,
+		SessionPage: s.SessionPage, EndSession: s.EndSession, ShowSession: s.ShowSession, KickClient: s.KickClient, PurgeSession: s.PurgeSession,
 	}
 	server, err := admin.Open(t.Context(), admin.Config{Socket: socket}, admin.Deps{Operations: operations, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)

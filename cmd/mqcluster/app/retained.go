@@ -23,7 +23,8 @@ func (a *App) retainedCommand() *cobra.Command {
 const defaultRetainedLimit = 1000
 
 func retainedGetCommand(r *cli.Remote) *cobra.Command {
-	var request api.RetainedRequest
+	var request api.RetainedQuery
+	var after string
 	raw := false
 	cmd := &cobra.Command{
 		Use:   "get FILTER",
@@ -36,7 +37,10 @@ unmodified payload of a single topic.`,
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
 			request.Filter = args[0]
 			request.Limit = cmp.Or(max(request.Limit, 0), defaultRetainedLimit)
-			found, err := listRetained(ctx, c, request)
+			if after != "" {
+				request.Cursor = api.RetainedCursor(after)
+			}
+			found, err := listRetained(ctx, r, c, request)
 			if err != nil {
 				return err
 			}
@@ -57,27 +61,28 @@ unmodified payload of a single topic.`,
 		}),
 	}
 	cmd.Flags().IntVar(&request.Limit, "limit", defaultRetainedLimit, "maximum number of messages to print")
-	cmd.Flags().StringVar(&request.After, "after", "", "list only topics that sort after this one")
+	cmd.Flags().StringVar(&after, "after", "", "list only topics that sort after this one")
 	cmd.Flags().BoolVar(&raw, "raw", false, "print the unmodified payload of a single topic")
 	return cmd
 }
 
-// listRetained fetches pages until it has r.Limit messages or gets an empty page. A short page does not mark
-// the end, because a node silently truncates a large response.
-func listRetained(ctx context.Context, c *api.Client, r api.RetainedRequest) (all []api.RetainedMessage, err error) {
-	for r.Limit > 0 {
-		some, err := c.ListRetained(ctx, r)
-		if err != nil || len(some) == 0 {
-			return all, err
+// listRetained fetches pages until it has q.Limit messages or all of them.
+func listRetained(ctx context.Context, r *cli.Remote, c *api.Client, q api.RetainedQuery) (all []api.RetainedMessage, _ error) {
+	for limit := q.Limit; ; {
+		q.Limit = min(limit-len(all), api.MaxPageSize)
+		page, err := cli.CallPaced(ctx, r, c.Retained, q)
+		if err != nil {
+			return nil, err
 		}
-		all = append(all, some...)
-		r.After, r.Limit = some[len(some)-1].Topic, r.Limit-len(some)
+		all = append(all, page.Items...)
+		if q.Cursor = page.Next; q.Cursor == "" || len(all) >= limit {
+			return all, nil
+		}
 	}
-	return all, nil
 }
 
 func retainedSetCommand(r *cli.Remote) *cobra.Command {
-	var set api.RetainedSet
+	var set api.Message
 	var file, qos string
 	expiry := time.Duration(0)
 	cmd := &cobra.Command{
@@ -94,7 +99,7 @@ means standard input.`,
 			if err != nil || n > 2 {
 				return cli.Usagef("--qos must be 0, 1 or 2")
 			}
-			set.QoS = byte(n)
+			set.QoS = int(n)
 			switch {
 			case (len(args) == 2) == (file != ""):
 				return cli.Usagef("exactly one payload is required: pass it as an argument or with --file")
@@ -111,10 +116,11 @@ means standard input.`,
 			if expiry < 0 || expiry%time.Second != 0 || expiry > 1<<31*time.Second {
 				return cli.Usagef("--expiry must be a whole number of seconds")
 			}
-			set.Expiry = uint32(expiry / time.Second)
+			// With an expiry, even of 0, the node also publishes a message that is unchanged.
+			set.Expiry = new(uint32(expiry / time.Second))
 			return r.Call(cmd, func(ctx context.Context, c *api.Client) error {
-				change, err := c.SetRetained(ctx, set)
-				return r.ShowChange(change, err, "topic "+args[0]+" is set")
+				out, err := c.PutRetained(ctx, set)
+				return r.ShowChange(api.Change{Index: out.Index, NotApplied: out.NotApplied}, err, "topic "+args[0]+" is set")
 			})
 		},
 	}

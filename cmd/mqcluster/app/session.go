@@ -3,16 +3,15 @@ package app
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
-	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/redact"
 )
 
@@ -26,7 +25,8 @@ func (a *App) sessionCommand() *cobra.Command {
 const defaultSessionLimit = 1000
 
 func sessionListCommand(r *cli.Remote) *cobra.Command {
-	var request api.SessionRequest
+	var request api.SessionQuery
+	var prefix string
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List sessions",
@@ -35,20 +35,17 @@ shows the number and size of its queued messages and the age of the oldest one.`
 		Example: "  mqcluster session list --prefix sensor- -o json\n  mqcluster session list --sort queue --limit 20",
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, _ []string) error {
 			request.State = cmp.Or(map[string]string{"online": api.SessionConnected, "offline": api.SessionAway}[request.State], request.State)
-			sessions, err := listSessions(ctx, c, request)
+			request.Limit = cmp.Or(max(request.Limit, 0), defaultSessionLimit)
+			sessions, err := listSessions(ctx, r, c, request, prefix)
 			err = cli.List(&r.Output, sessions, err, "CLIENT USER NODE ADDRESS PROTOCOL SUBSCRIPTIONS MESSAGES BYTES OLDEST QUEUE", func(s api.Session) []any {
 				oldest, state := describeQueue(s.Queue)
 				return []any{s.Client, s.User, s.Node, s.Address, s.Protocol, s.Subscriptions, s.Queued, cli.Bytes(s.QueuedBytes), oldest, state}
 			})
-			if request.Sort != "" && reachesPageSize(sessions) {
-				fmt.Fprintln(r.Err, "There may be more: the sorted list reached its size limit. Use --prefix, or omit --sort.")
-			} else {
-				r.WarnAtLimit(len(sessions), cmp.Or(max(request.Limit, 0), defaultSessionLimit), "raise --limit, or use --prefix")
-			}
+			r.WarnAtLimit(len(sessions), request.Limit, "raise --limit, or use --prefix")
 			return err
 		}),
 	}
-	cmd.Flags().StringVar(&request.Prefix, "prefix", "", "list only client IDs with this prefix")
+	cmd.Flags().StringVar(&prefix, "prefix", "", "list only client IDs with this prefix")
 	cmd.Flags().StringVar(&request.State, "state", "", "list only sessions that are connected (or online) or away (or offline)")
 	cli.CompleteFlag(cmd, "state", api.SessionConnected, api.SessionAway)
 	cmd.Flags().IntVar(&request.Limit, "limit", defaultSessionLimit, "maximum number of sessions to list")
@@ -71,35 +68,24 @@ func describeQueue(q api.Queue) (oldest, state string) {
 	return oldest, state
 }
 
-// listSessions fetches pages until it has r.Limit sessions or all of them. A sorted list has only one page.
-func listSessions(ctx context.Context, c *api.Client, r api.SessionRequest) (all []api.Session, err error) {
-	limit := cmp.Or(max(r.Limit, 0), defaultSessionLimit)
-	if r.Sort != "" {
-		r.Limit = limit
-		return c.ListSessions(ctx, r)
-	}
-	for len(all) < limit {
-		r.Limit = limit - len(all)
-		some, err := c.ListSessions(ctx, r)
+// listSessions fetches pages until it has q.Limit sessions whose client ID has the prefix, or all of them.
+func listSessions(ctx context.Context, r *cli.Remote, c *api.Client, q api.SessionQuery, prefix string) (all []api.Session, _ error) {
+	limit := q.Limit
+	q.Search, q.Limit = prefix, api.MaxPageSize // The search also finds the text in other places.
+	for {
+		page, err := cli.CallPaced(ctx, r, c.SessionPage, q)
 		if err != nil {
 			return nil, err
 		}
-		if len(some) == 0 || r.After != "" && some[0].Client <= r.After {
-			break
+		for _, s := range page.Items {
+			if strings.HasPrefix(s.Client, prefix) && len(all) < limit {
+				all = append(all, s.Session)
+			}
 		}
-		all = append(all, some...)
-		r.After = some[len(some)-1].Client
+		if q.Cursor = page.Next; q.Cursor == "" || len(all) == limit {
+			return all, nil
+		}
 	}
-	return all, nil
-}
-
-// reachesPageSize reports whether the client IDs add up to the size at which a node truncates a list.
-func reachesPageSize(sessions []api.Session) bool {
-	bytes := 0
-	for _, s := range sessions {
-		bytes += len(s.Client)
-	}
-	return bytes >= api.ListBytes
 }
 
 func sessionEndCommand(r *cli.Remote) *cobra.Command {
@@ -234,9 +220,6 @@ that, disable its user.`,
 		Example: "  mqcluster session kick dev1",
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
 			kicked, err := c.KickClient(ctx, args[0])
-			if errors.Is(err, fault.ErrNotFound) {
-				kicked, err = api.Kicked{NotFound: true}, nil
-			}
 			return r.Show(kicked, err, func() {
 				if kicked.Node == "" {
 					fmt.Fprintf(r.Out, "client %s is not connected: nothing to do\n", cli.Printable(redact.Text(args[0])))

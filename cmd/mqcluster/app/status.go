@@ -41,7 +41,7 @@ With --check, the exit code is 1 unless this node is ready to serve clients. Wit
 	cmd.Flags().Lookup("watch").NoOptDefVal = "2s"
 	show := func(cmd *cobra.Command) error {
 		return r.Call(cmd, func(ctx context.Context, c *api.Client) error {
-			status, err := cli.FetchStatus(ctx, c)
+			status, err := c.Status(ctx)
 			if status.Members == nil {
 				status.Members = []api.Member{}
 			}
@@ -88,15 +88,12 @@ func printStatus(r *cli.Remote, s api.Status) {
 		ready += " (" + drainPhaseText(s.DrainPhase) + ")"
 	}
 	fmt.Fprintf(r.Out, "cluster  %s (%s)\nnode     %s, version %s\nleader   %s\nquorum   %s\nready    %s\nlog      term %d, last %d, committed %d, applied %d, feature level %s\n",
-		s.ClusterID, cli.Printable(s.ClusterName), s.Node, s.Release(), leader, quorum, ready,
+		s.ClusterID, cli.Printable(s.ClusterName), s.Node, s.Version, leader, quorum, ready,
 		s.Term, s.LastIndex, s.CommitIndex, s.AppliedIndex, featureLevelText(s))
 	if s.Endpoint != nil {
 		fmt.Fprintf(r.Out, "endpoint %s\n", cli.Printable(endpointText(s.Endpoint)))
 	}
 	fmt.Fprintln(r.Out)
-	if s.Refusing && s.Alarms == nil { // An older node reports no alarms.
-		fmt.Fprint(r.Out, "Durable publishes are being rejected: free up space on the disks that are low or full.\n\n")
-	}
 	for _, a := range api.CausesFirst(s.Alarms) {
 		since := ""
 		if !a.Since.IsZero() {
@@ -109,9 +106,7 @@ func printStatus(r *cli.Remote, s api.Status) {
 			since += ", probably caused by " + cli.Printable(a.CausedBy)
 		}
 		fmt.Fprintf(r.Out, "%s%s: %s\n", strings.ToUpper(a.Level), since, cli.Printable(prose.FormatTimes(a.Text, r.TimeText)))
-		if a.Runbook != "" { // An older node sends no link.
-			fmt.Fprintf(r.Out, "  Runbook: %s (mqcluster runbook %s)\n", cli.Printable(a.Runbook), cli.Printable(a.Kind))
-		}
+		fmt.Fprintf(r.Out, "  Runbook: %s (mqcluster runbook %s)\n", cli.Printable(a.Runbook), cli.Printable(a.Kind))
 	}
 	if len(s.Alarms) > 0 {
 		fmt.Fprintln(r.Out)
@@ -160,7 +155,7 @@ func printMembers(r *cli.Remote, members []api.Member) {
 		if m.LostEntries != nil {
 			up = "stopped"
 		}
-		cells := []any{m.Node, m.Role, up, lease, m.Applied, m.Clients, m.Release(), m.Address}
+		cells := []any{m.Node, m.Role, up, lease, m.Applied, m.Clients, m.Version, m.Address}
 		if m.Witness {
 			m.Zone += " (witness)"
 		}
@@ -178,7 +173,7 @@ func printSlowMembers(r *cli.Remote, members []api.Member) {
 		switch wait := time.Duration(m.ReturnsIn) * time.Millisecond; {
 		case m.Late != "":
 			fmt.Fprintf(r.Out, "\n%s is late (%s): it keeps its clients, and takes new ones as soon as it has caught up.\n", m.Node, cli.Printable(m.Late))
-		case m.Excluded != "" && wait > 0: // A leader of release 0.5.0 gives no time.
+		case m.Excluded != "" && wait > 0:
 			fmt.Fprintf(r.Out, "\n%s is excluded (%s): it serves again in %v if it keeps up.\n", m.Node, cli.Printable(m.Excluded), max(wait.Round(time.Second), time.Second))
 		}
 	}

@@ -83,7 +83,7 @@ To perform a rolling upgrade, follow these steps on one node at a time:
 // checkStop asks whether a node, by default the one that responds, can be stopped. For a node before 0.5.0, which has
 // no such operation, the same judge is applied to its status.
 func checkStop(ctx context.Context, c *api.Client, q api.StopQuery) (api.StopVerdict, error) {
-	status, err := cli.FetchStatus(ctx, c)
+	status, err := c.Status(ctx)
 	if q.Node = cmp.Or(q.Node, status.Node); err != nil {
 		return api.StopVerdict{}, err
 	}

@@ -41,7 +41,7 @@ func issueArchive(cmd *cobra.Command, r *cli.Remote, request api.CertRequest, ba
 			return err
 		}
 		defer clear(issued.KeyPEM)
-		warnIfUntrusted(r, issued)
+		r.PrintWarnings(issued.Warned)
 		if err := writeArchive(out, issued, base); err != nil {
 			return fmt.Errorf("certificate %s was issued but cannot be written: %w", issued.Serial, err)
 		}

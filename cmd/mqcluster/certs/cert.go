@@ -260,7 +260,7 @@ func writeCert(r *cli.Remote, issued api.IssuedCert, files []string, dir string)
 			return err
 		}
 	}
-	warnIfUntrusted(r, issued)
+	r.PrintWarnings(issued.Warned)
 	if r.JSON() {
 		return r.PrintJSON(struct {
 			api.Cert
@@ -276,14 +276,6 @@ func writeCert(r *cli.Remote, issued api.IssuedCert, files []string, dir string)
 	}
 	fmt.Fprintf(r.Out, "ca           %s\nserial       %s\nvalid until  %s\n", ca, issued.Serial, r.TimeText(issued.NotAfter))
 	return nil
-}
-
-func warnIfUntrusted(r *cli.Remote, issued api.IssuedCert) {
-	r.PrintWarnings(issued.Warned)
-	if issued.Untrusted && len(issued.Warnings) == 0 { // A node before 0.6.0 sends no warnings.
-		fmt.Fprintln(r.Err, "warning: no listener accepts this certificate, because they trust only the CAs in client_ca_file: "+
-			"add the output of mqcluster cert ca to that file, or have your own CA issue the certificate")
-	}
 }
 
 func certListCommand(r *cli.Remote) *cobra.Command {
@@ -364,7 +356,7 @@ func certCACommand(r *cli.Remote) *cobra.Command {
 			}
 			if forDevices {
 				r.PrintWarnings(cas.Warned)
-				cas.PEM = cas.ForDevices()
+				cas.PEM = cas.DevicePEM
 			}
 			if _, err := r.Out.Write(cas.PEM); err != nil {
 				return fmt.Errorf("cannot print the result: %w", err)

@@ -140,7 +140,7 @@ func (run *directoryRenewal) loadCluster(ctx context.Context) (err error) {
 		return err
 	}
 	records, recordsErr := run.client.ListCerts(ctx)
-	users, usersErr := run.client.ListUsers(ctx, "")
+	users, usersErr := run.client.FindUsers(ctx, api.UserQuery{})
 	run.records, run.users = map[string]api.Cert{}, map[string]api.User{}
 	for _, c := range records {
 		run.records[c.Serial] = c
@@ -226,7 +226,7 @@ func requestForKeyOf(cert *x509.Certificate, keyFile string) ([]byte, error) {
 func (run *directoryRenewal) updateCAFile(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, run.remote.Timeout)
 	defer cancel()
-	file, current := filepath.Join(run.dir, caFile), run.cas.ForDevices()
+	file, current := filepath.Join(run.dir, caFile), run.cas.DevicePEM
 	run.report.Warned = run.cas.Warned
 	if !run.dryRun {
 		if err := cli.PrepareFile(file); err != nil {

@@ -158,7 +158,7 @@ func (r *Remote) ShowChange(change api.Change, err error, done string, notFound 
 	if errors.Is(err, fault.ErrNotFound) && r.stale.Load() {
 		return err // A stale read before the change does not prove that the target is missing.
 	}
-	// A node of an earlier release reports a missing target only with the index 0.
+	// A removal that committed nothing has found no target.
 	if len(notFound) > 0 && (errors.Is(err, fault.ErrNotFound) || err == nil && change.Index == 0) {
 		done, err, change.NotFound = notFound[0], nil, true
 	}

@@ -35,7 +35,7 @@ func awaitRetainedCheck(cmd *cobra.Command, r *cli.Remote) (*api.Retained, error
 func retainedProblem(c *api.Retained) string {
 	switch {
 	case c == nil:
-		return "the retained messages could not be checked, because the bridge reconnected, its node runs an older version, or the old broker allows its user only one connection; try again"
+		return "the retained messages could not be checked, because the bridge reconnected, or the old broker allows its user only one connection; try again"
 	case c.Problem != "":
 		return fmt.Sprintf("retained messages may be missing, and %d are known to be copied: %s; then run mqcluster move start again", c.Copied, c.Problem)
 	case c.Missing > 0:

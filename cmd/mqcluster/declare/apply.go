@@ -197,8 +197,6 @@ func (a *applyRun) sendRequest(cmd *cobra.Command) error {
 		switch {
 		case errors.Is(err, errDone):
 			return nil
-		case fault.KindOf(err) == fault.NotFound:
-			return fmt.Errorf("%w; if the node runs an older version, upgrade it first", err)
 		case err == nil:
 			return interruptedError(context.Cause(ctx), a.dryRun)
 		case begun && fault.KindOf(err) == "": // the connection broke

@@ -2,7 +2,6 @@ package declare
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -47,10 +46,7 @@ func (a *applyRun) printReport(err error) error {
 	if err = cmp.Or(err, printed); err != nil {
 		return err
 	}
-	switch {
-	case a.exitCode && r.Drift == nil:
-		return errors.New("the node is too old to look for objects that were added by hand: upgrade it, or omit --exit-code")
-	case a.exitCode && r.Drift.Found:
+	if a.exitCode && r.Drift != nil && r.Drift.Found {
 		return cli.ErrDrift
 	}
 	return cli.CheckApplied(r.Change)

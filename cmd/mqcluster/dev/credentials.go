@@ -32,7 +32,7 @@ func ensureUser(ctx context.Context, console *cli.Console, client *api.Client, f
 	}
 	password := string(secret)
 	// Check first, because a refused request is logged and audited.
-	users, err := client.ListUsers(ctx, "")
+	users, err := client.FindUsers(ctx, api.UserQuery{})
 	if err != nil {
 		return "", err
 	}
@@ -44,7 +44,7 @@ func ensureUser(ctx context.Context, console *cli.Console, client *api.Client, f
 	if err != nil {
 		return "", err
 	}
-	acls, err := client.ListAcls(ctx, "")
+	acls, err := client.ListAcls(ctx)
 	if err == nil && !slices.ContainsFunc(acls, func(a api.Acl) bool { return a.Subject == subject }) {
 		_, err = client.AddAcl(ctx, api.Acl{Subject: subject, Rules: []string{"allow both #", "allow subscribe $SYS/#"}})
 	}

@@ -63,7 +63,7 @@ func fetchReport(ctx context.Context, r *cli.Remote, c *api.Client, q api.Timeli
 		return out, missing
 	}
 	summary, err := c.DeviceSummary(ctx, q.Client)
-	if err != nil && !errors.Is(err, fault.ErrNotFound) { // An older node has no summaries.
+	if err != nil {
 		return out, err
 	}
 	out.Refusal, out.Unasked = summary.Refusal, summary.Unasked

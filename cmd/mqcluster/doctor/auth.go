@@ -36,7 +36,7 @@ func (f *findings) checkAuthBackends(ctx context.Context, c *api.Client, q api.S
 }
 
 // checkLoginTime reports how long password hashing delays the users after an outage of all nodes, which empties
-// the password cache. A node that is too old reports no users.
+// the password cache.
 func (f *findings) checkLoginTime(users int, wait time.Duration) {
 	const remedy = "use client certificates or generated passwords (for new users, mqcluster user import --generate-passwords; " +
 		"for existing ones, mqcluster user passwd --generate-password), " +
@@ -50,7 +50,7 @@ func (f *findings) checkLoginTime(users int, wait time.Duration) {
 	}
 }
 
-// checkDashboardLogins has the node test its dashboard login methods. A node that is too old adds no finding.
+// checkDashboardLogins has the node test its dashboard login methods.
 func (f *findings) checkDashboardLogins(ctx context.Context, c *api.Client) {
 	all, _ := c.TestLogin(ctx, api.LoginTest{})
 	for _, l := range all {
@@ -63,12 +63,12 @@ func (f *findings) checkDashboardLogins(ctx context.Context, c *api.Client) {
 }
 
 func (f *findings) checkUnusedACLs(ctx context.Context, c *api.Client, cfg *config.Loaded) {
-	users, err := c.ListUsers(ctx, "")
+	users, err := c.FindUsers(ctx, api.UserQuery{})
 	if err != nil {
 		f.warn("rights", "cannot read the users: "+err.Error(), "try again")
 		return
 	}
-	acls, err := c.ListAcls(ctx, "")
+	acls, err := c.ListAcls(ctx)
 	if err != nil {
 		f.warn("rights", "cannot read the ACL rules: "+err.Error(), "try again")
 		return

@@ -13,7 +13,6 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/config"
-	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/sockets"
 )
 
@@ -51,7 +50,7 @@ func (f *findings) checkCluster(s api.Status, advice []api.Advice) {
 	}
 	if s.Health.Quorum == api.QuorumOK {
 		f.okUnlessReported("quorum", "node %s is the leader", s.Leader)
-	} else if !f.reports("quorum") { // A node before 0.5.0 has no alarm for every case.
+	} else if !f.reports("quorum") { // Not every state without a quorum raises an alarm at once.
 		f.fail("quorum", "this node has no contact with a leader", "see mqcluster status")
 	}
 	switch {
@@ -64,9 +63,9 @@ func (f *findings) checkCluster(s api.Status, advice []api.Advice) {
 	}
 	f.okUnlessReported("members", "%d nodes, %d of them voters", len(s.Members), s.Health.Voters)
 	if slices.ContainsFunc(s.Members, func(m api.Member) bool { return m.Version == "" }) {
-		f.okUnlessReported("versions", "the nodes whose version is known run %s", s.Release())
+		f.okUnlessReported("versions", "the nodes whose version is known run %s", s.Version)
 	} else {
-		f.okUnlessReported("versions", "all nodes run %s", s.Release())
+		f.okUnlessReported("versions", "all nodes run %s", s.Version)
 	}
 	if !slices.ContainsFunc(s.Members, func(m api.Member) bool { return m.Zone != "" }) {
 		f.okUnlessReported("zones", "not checked, because no zone is known; set node.zone to check for the loss of a room")
@@ -169,7 +168,7 @@ func (f *findings) checkDiagnostics(k api.Checkup) {
 // checkBackups reports the schedules whose last backup is complete. The others have an alarm.
 func (f *findings) checkBackups(ctx context.Context, c *api.Client, alarms []api.Alarm) {
 	list, err := c.ListBackupJobs(ctx)
-	if err != nil && fault.KindOf(err) != fault.NotFound { // A node of an older version has no such operation.
+	if err != nil {
 		f.warn("backup", "cannot read the backup schedules: "+err.Error(), "try again")
 	}
 	for _, j := range list.Jobs {

@@ -13,7 +13,7 @@ func TestLoginTime(t *testing.T) {
 		wait        time.Duration
 		state, text string
 	}{
-		{"an older node, or no slow hashes", 0, 0, "", ""},
+		{"no slow hashes", 0, 0, "", ""},
 		{"a few", 3, 30 * time.Millisecond, findingOK, "about 1s"},
 		{"at the limit", 30_000, 5 * time.Minute, findingOK, "about 5m0s"},
 		{"above it", 45_000, 450 * time.Second, findingWarning, "about 7m30s"},

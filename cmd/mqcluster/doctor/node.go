@@ -54,7 +54,7 @@ func checkNode(ctx context.Context, r *cli.Remote) (all findings) {
 	all.checkNodeCert(config)
 	all.checkSyncLatency(config.DataDir)
 	checkup, checkupErr := c.Checkup(ctx) // This comes first, because it reloads the listeners' files.
-	status, err := cli.FetchStatus(ctx, c)
+	status, err := c.Status(ctx)
 	if err != nil {
 		all.fail("node", "the node is not responding: "+err.Error(), "start it (mqcluster run, or systemctl start mqcluster); the server log shows why it stopped")
 		return all

@@ -248,9 +248,9 @@ func (s *tenantAPISite) foreignState() (lines []string) {
 			s.T.Errorf("%T has nothing of borealis or the park", list)
 		}
 	}
-	add(park.ListUsers(ctx, ""))
-	add(park.ListAcls(ctx, ""))
-	add(s.node.AdminOf("borealis").ListAcls(ctx, ""))
+	add(park.FindUsers(ctx, api.UserQuery{}))
+	add(park.ListAcls(ctx))
+	add(s.node.AdminOf("borealis").ListAcls(ctx))
 	add(park.ListCerts(ctx))
 	add(park.ListCodes(ctx))
 	add(park.ListAPITokens(ctx))

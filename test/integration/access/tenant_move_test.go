@@ -68,10 +68,10 @@ func TestTenantMoveSurvivesTheLeader(t *testing.T) {
 				t.Errorf("%s has %q, %v; want %q", topic, m.Payload, err, want)
 			}
 		}
-		sessions, err := n.AdminOf("").ListSessions(inprocess.Context(t), api.SessionRequest{Limit: 3 * users})
+		sessions, err := n.AdminOf("").SessionPage(inprocess.Context(t), api.SessionQuery{Limit: 1})
 		c.Must(err)
-		if used := n.ShowTenant("acme").Used; used.Users != users || used.Connections != users || len(sessions) != users+1 {
-			t.Errorf("the tenant uses %+v, and the cluster has %d sessions", used, len(sessions))
+		if used := n.ShowTenant("acme").Used; used.Users != users || used.Connections != users || *sessions.Total != users+1 {
+			t.Errorf("the tenant uses %+v, and the cluster has %d sessions", used, *sessions.Total)
 		}
 		n.CLI("verify")
 	})

@@ -282,7 +282,7 @@ func (w *tenantWorld) read(s tenantStep) string {
 	ctx, admin, limit := inprocess.Context(w.T), w.admins[s.owner], 1+int(s.qos)
 	if s.flag {
 		return observed(admin.FindUsers(ctx, api.UserQuery{})) + observed(admin.ShowUser(ctx, s.user)) +
-			observed(admin.ListRoles(ctx)) + observed(admin.ListAcls(ctx, "")) + observed(admin.TenantSummary(ctx, s.owner)) +
+			observed(admin.ListRoles(ctx)) + observed(admin.ListAcls(ctx)) + observed(admin.TenantSummary(ctx, s.owner)) +
 			observed(admin.ExplainAcl(ctx, api.AclQuestion{User: s.user, Action: "publish", Topic: s.topic}))
 	}
 	return observed(admin.Retained(ctx, api.RetainedQuery{Filter: s.filter, Limit: limit})) +

@@ -78,12 +78,12 @@ func TestTenantConnectionsStayWithinTheQuota(t *testing.T) {
 		harness.Await(t, 2*harness.Patience, func() bool { return r.held.Load() >= quota }, progress)
 		awaitMore(&r.deferred)
 		for _, n := range r.Nodes {
-			sessions, err := n.AdminOf("acme").ListSessions(ctx, api.SessionRequest{})
+			sessions, err := n.AdminOf("acme").SessionPage(ctx, api.SessionQuery{Limit: 1})
 			r.Must(err)
 			// The peak covers every state that the surviving nodes have had, which sampling would not.
 			used, peak := n.ShowTenant("acme").Used.Connections, n.UsageOf("acme").PeakConnections
-			if len(sessions) != quota || used != quota || peak != quota || r.held.Load() != quota {
-				t.Errorf("%s has %d sessions and counts %d connections, at most %d; %s", n.ID, len(sessions), used, peak, progress())
+			if *sessions.Total != quota || used != quota || peak != quota || r.held.Load() != quota {
+				t.Errorf("%s has %d sessions and counts %d connections, at most %d; %s", n.ID, *sessions.Total, used, peak, progress())
 			}
 		}
 		leader.CLI("verify")
@@ -209,10 +209,10 @@ func checkTenantQueues(n *harness.Node) {
 	}
 	awaitAtMost := func(limit int) (queued int) {
 		harness.Await(t, harness.Patience, func() bool {
-			sessions, err := n.AdminOf("flood").ListSessions(inprocess.Context(t), api.SessionRequest{})
+			sessions, err := n.AdminOf("flood").SessionPage(inprocess.Context(t), api.SessionQuery{Limit: api.MaxPageSize})
 			n.Cluster.Must(err)
 			queued = 0
-			for _, s := range sessions {
+			for _, s := range sessions.Items {
 				queued += s.Queued
 			}
 			return queued <= limit

@@ -87,7 +87,7 @@ func TestTenantsInANewCluster(t *testing.T) {
 // checkUserTenants requires exactly these users, each with its tenant.
 func checkUserTenants(n *harness.Node, want map[string]string) {
 	n.T.Helper()
-	users, err := n.AdminOf("").ListUsers(inprocess.Context(n.T), "")
+	users, err := n.AdminOf("").FindUsers(inprocess.Context(n.T), api.UserQuery{})
 	n.Cluster.Must(err)
 	got := map[string]string{}
 	for _, u := range users {
