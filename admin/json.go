@@ -22,6 +22,7 @@ var bodyOptions = json.JoinOptions(
 	jsonv1.FormatBytesWithLegacySemantics(true), // Bytes can also be a list of numbers.
 	jsonv1.ParseBytesWithLooseRFC4648(true),     // The base64 command breaks its lines.
 	jsonv1.ParseTimeWithLooseRFC3339(true),
+	jsonv1.UnmarshalArrayFromAnyLength(true),
 )
 
 // unmarshalBody decodes the JSON of a request. Its errors name the field, but unlike those of the decoder they
@@ -79,7 +80,7 @@ func describeType(t reflect.Type) string {
 		return "true or false"
 	case t.Kind() == reflect.String:
 		return "a string"
-	case t.Kind() == reflect.Slice:
+	case t.Kind() == reflect.Slice, t.Kind() == reflect.Array:
 		return "a list"
 	}
 	return "an object"

@@ -23,6 +23,7 @@ type sampleBody struct {
 	Limit     int32             `json:"limit"`
 	QoS       byte              `json:"qos"`
 	Secrets   map[string]string `json:"secrets"`
+	Pair      [2]string         `json:"pair"`
 	Users     []sampleBody      `json:"users"`
 }
 
@@ -33,6 +34,7 @@ var acceptedBodies = []string{
 	`{"name":null,"roles":null,"password":null,"lifetime_ns":null,"since":null,"disabled":null,"limit":null,"users":[null]}`,
 	`{"password":"YWJj\nZGVm\n"}`,
 	`{"password":""}`,
+	`{"pair":["a"]}`,
 	`{"password":[97,98]}`,
 	`{"lifetime_ns":3600000000000,"limit":-1,"qos":255,"disabled":false}`,
 	`{"since":"2030-01-02T3:04:05,5+08:00"}`,
@@ -108,6 +110,8 @@ func setAll(t *testing.T, v reflect.Value) {
 		setAll(t, v.Elem())
 	case v.Kind() == reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
+		setAll(t, v.Index(0))
+	case v.Kind() == reflect.Array:
 		setAll(t, v.Index(0))
 	case v.Kind() == reflect.Map:
 		key, value := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()

@@ -83,7 +83,9 @@ func TestEveryNameReachesItsOperation(t *testing.T) {
 func TestRemovedRoutesReachNoOperation(t *testing.T) {
 	released, err := os.ReadFile("../api/testdata/released.txt")
 	require.NoError(t, err)
-	m := (&Server{memory: newRequestMemory(0)}).newAPIMux(filled(api.Operations{}), filled(api.Operations{}))
+	all := filled(api.Operations{})
+	tenants := api.Operations{Clients: all.Clients, Messages: all.Messages, Security: all.Security}
+	m := (&Server{memory: newRequestMemory(0)}).newAPIMux(all, tenants)
 	removed := 0
 	for line := range strings.Lines(string(released)) {
 		pattern, is := strings.CutSuffix(line, ": deprecated\n")

@@ -103,7 +103,7 @@ func (s *site) AuditInfo(_, _, _, _ string) *logpb.By         { return nil }
 func (s *site) Audit(context.Context, *logpb.By, error) error { return nil }
 
 func (s *site) CA(context.Context) (api.CACerts, error) {
-	return api.CACerts{PEM: s.ca.CertPEM()}, nil
+	return api.CACerts{PEM: s.ca.CertPEM(), DevicePEM: s.ca.CertPEM()}, nil
 }
 
 func (s *site) IssueCert(ctx context.Context, r api.CertRequest) (api.IssuedCert, error) {

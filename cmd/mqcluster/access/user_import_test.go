@@ -112,7 +112,9 @@ func (n *importNode) load(text string, o importFlags) (string, error) {
 	c.ImportUsers, c.IssueCert = n.importUsers, n.issueCert
 	c.Status = func(context.Context) (api.Status, error) { return api.Status{Members: n.members}, nil }
 	c.ListTenants = func(context.Context) ([]api.Tenant, error) { return nil, nil }
-	c.CA = func(context.Context) (api.CACerts, error) { return api.CACerts{PEM: n.ca.CertPEM()}, nil }
+	c.CA = func(context.Context) (api.CACerts, error) {
+		return api.CACerts{PEM: n.ca.CertPEM(), DevicePEM: n.ca.CertPEM()}, nil
+	}
 	c.ListCerts = func(context.Context) ([]api.Cert, error) { return n.certs, nil }
 	c.FindUsers = func(context.Context, api.UserQuery) (users []api.User, _ error) {
 		for name := range n.passwords {

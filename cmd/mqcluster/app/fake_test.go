@@ -477,7 +477,9 @@ func (f *fakeNode) RenewNode(_ context.Context, r api.NodeCertRequest) ([]api.Ce
 	return []api.Cert{{Serial: serial, Subject: "a", Kind: "listener", NotAfter: time.Date(2130, 1, 1, 0, 0, 0, 0, time.UTC)}}, nil
 }
 
-func (f *fakeNode) CA(context.Context) (api.CACerts, error) { return api.CACerts{PEM: f.ca}, nil }
+func (f *fakeNode) CA(context.Context) (api.CACerts, error) {
+	return api.CACerts{PEM: f.ca, DevicePEM: f.ca}, nil
+}
 
 func (f *fakeNode) ListSettings(_ context.Context, key string) ([]api.Setting, error) {
 	f.mu.Lock()

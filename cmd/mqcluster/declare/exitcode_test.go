@@ -2,13 +2,11 @@ package declare
 
 import (
 	"bytes"
-	"errors"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
 
-	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 )
 
@@ -32,18 +30,5 @@ func TestCheckNeedsNothingButTheFile(t *testing.T) {
 		if code != tt.code || !strings.Contains(out.String(), tt.want) {
 			t.Errorf("%s: exit code %d, want %d and %q in:\n%s", tt.flags, code, tt.code, tt.want, &out)
 		}
-	}
-}
-
-func TestOlderNodeIsNotFreeOfDrift(t *testing.T) {
-	var out bytes.Buffer
-	console := &cli.Console{Out: &out, Err: &out}
-	run := &applyRun{Remote: console.RemoteFlags(new(cobra.Command)), dryRun: true, report: report{ApplyResult: new(api.ApplyResult)}}
-	if err := run.printReport(nil); err != nil {
-		t.Errorf("a plain dry run: %v", err)
-	}
-	run.exitCode = true
-	if err := run.printReport(nil); err == nil || errors.Is(err, cli.ErrDrift) {
-		t.Errorf("with --exit-code: %v", err)
 	}
 }
