@@ -162,8 +162,8 @@ func (h *host) planApplyFile(ctx context.Context, q api.ApplyRequest) (result ap
 	return result, err
 }
 
-// inspectApplyFile checks a changed apply.file. The node also compares it with the cluster, unless it is of an older
-// version, which may not understand the file.
+// inspectApplyFile checks a changed apply.file. The node also compares it with the cluster, unless it runs another
+// program than that of the package, which may not understand the file.
 func (h *host) inspectApplyFile(ctx context.Context, a *applyFile, f *facts) {
 	q, err := a.request()
 	f.AwaitsApplyFile = !a.usesEnvironment

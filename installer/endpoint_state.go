@@ -15,7 +15,7 @@ const (
 )
 
 // recordScript writes the files that package floating reads.
-const recordScript = `# usage: SUBJECT EVENT [UPTIME], or the arguments of keepalived's notify
+const recordScript = `# usage: SUBJECT EVENT, or the arguments of keepalived's notify
 [ "$1" != INSTANCE ] || set -- keepalived "$3"
 umask 022
 mkdir -p ` + floating.RunDir + ` && cd ` + floating.RunDir + ` || exit
@@ -23,7 +23,7 @@ mkdir -p ` + floating.RunDir + ` && cd ` + floating.RunDir + ` || exit
 read -r now _ </proc/uptime
 # keepalived does not wait for this script, so the call for a later event may have overtaken this one.
 [ -s "$1" ] && read -r _ at pid <"$1" && ((pid > $$ && pid - $$ < 1000 && ${now%.*} - ${at%.*} < 10)) && exit
-echo "$2 ${3:-$now} $$" >"$1.new" && mv "$1.new" "$1"
+echo "$2 $now $$" >"$1.new" && mv "$1.new" "$1"
 `
 
 // keepalivedUnit takes the record script, the host's own address, the floating address and its interface.
@@ -69,10 +69,6 @@ func (e *endpoint) checkState(ctx context.Context) error {
 // resetKeepalived stops a keepalived that is in no useful state, and removes an address that it has left behind.
 func (e *endpoint) resetKeepalived(ctx context.Context) error {
 	if isActive(ctx, "keepalived") {
-		if holds(e.address) && !exists(floating.RunDir+"/keepalived") {
-			// Release 0.5.0 recorded no state, and a reload reports none. The time 0 says that the address has not moved.
-			return record(ctx, "keepalived", floating.Master, "0")
-		}
 		// The record follows a change of state by a moment.
 		if await(ctx, io.Discard, 2*pollInterval, func() error { return e.checkState(ctx) }) == nil {
 			return nil

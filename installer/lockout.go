@@ -10,16 +10,15 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/internal/datadir"
-	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/node/lockout"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
-// lockoutTimeout allows for a node of an earlier release, which lists a large fleet page by page.
+// lockoutTimeout allows a busy node to group a large fleet.
 const lockoutTimeout = 10 * time.Minute
 
 // findLockouts returns a sentence for each reason for which devices could not log in to this host's node as it is wanted.
-// The comparison runs here, because the node cannot read the new files, and may be of an earlier release.
+// The comparison runs here, because the node cannot read the new files, and may not know the wanted keys.
 func (h *host) findLockouts(ctx context.Context, w *wanted) ([]string, error) {
 	if h.name == h.Witness {
 		return nil, nil
@@ -33,9 +32,6 @@ func (h *host) findLockouts(ctx context.Context, w *wanted) ([]string, error) {
 	change.FloatingAddress, _ = netip.ParseAddr(h.Address) // A site with its own load balancer has none.
 	change.Nodes = len(h.servers())
 	groups, err := h.client.GroupDevices(ctx, change.Request())
-	if errors.Is(err, fault.ErrNotFound) {
-		groups, err = h.groupListedDevices(ctx, change.Request())
-	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot find out how the devices log in: %w", err)
 	}
@@ -66,35 +62,4 @@ func (h *host) readChange(ctx context.Context, w *wanted) (*lockout.Change, erro
 		return nil, err
 	}
 	return lockout.ReadChange(&current.Config, &w.cfg.Config, own[0], cas), nil
-}
-
-// groupListedDevices gathers what a node before release 0.6.0 knows of the devices.
-func (h *host) groupListedDevices(ctx context.Context, request api.ProfileRequest) ([]api.DeviceGroup, error) {
-	groups, err := lockout.NewGroups(request)
-	if err != nil {
-		return nil, err
-	}
-	for q := (api.DeviceQuery{Sessions: true, Limit: api.MaxPageSize}); ; {
-		page, err := h.client.ListDevices(ctx, q)
-		if err != nil {
-			return nil, err
-		}
-		for _, d := range page.Items {
-			online := d.State == api.DeviceOnline
-			if d.Internal || !online && !lockout.IsRecent(d.LastSeen) && !lockout.IsRecent(d.FirstSeen) {
-				continue
-			}
-			g := api.DeviceGroup{
-				DeviceCount: lockout.CountOne(d.Client, online), Address: d.Address,
-				Anonymous: d.User == "", HasCertificate: !d.CertExpires.IsZero(), UnknownUser: true,
-			}
-			if d.Session != nil && d.Session.Connection != nil {
-				g.Listener = d.Session.Connection.Listener
-			}
-			groups.Add(g)
-		}
-		if q.Cursor = page.Next; q.Cursor == "" {
-			return groups.All, nil
-		}
-	}
 }

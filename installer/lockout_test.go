@@ -12,34 +12,25 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/config"
-	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/test/support/require"
 	"github.com/mqcluster/mqcluster/test/support/testcert"
 )
 
-// earlierNode answers as release 0.5.0 does, with one sleeping, one retired and one connected device.
-func earlierNode(t *testing.T, inForce []byte) *api.Client {
-	now := time.Now()
+// runningNode answers for one sleeping and one connected device, which have certificates.
+func runningNode(t *testing.T, inForce []byte) *api.Client {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		var answer any
-		switch r.URL.Path + r.URL.Query().Get("cursor") {
+		switch r.URL.Path {
 		case "/v1/config/plan":
 			answer = api.ConfigResult{InForce: inForce}
-		case "/v1/devices":
-			answer = api.DevicePage{Next: "2", Items: []api.Device{
-				{Client: "asleep", User: "u", CertExpires: now, LastSeen: now.AddDate(0, 0, -31)},
-				{Client: "retired", User: "u", CertExpires: now, LastSeen: now.AddDate(0, 0, -40)},
-			}}
-		case "/v1/devices2":
-			answer = api.DevicePage{Items: []api.Device{{Client: "awake", User: "u", CertExpires: now, State: api.DeviceOnline}}}
+		case "/v1/config/devices":
+			answer = []api.DeviceGroup{{DeviceCount: api.DeviceCount{Devices: 2, Connected: 1, Examples: []string{"asleep", "awake"}}, HasCertificate: true}}
 		default:
-			w.WriteHeader(http.StatusNotFound)
-			answer = fault.From(fault.Errorf(fault.NotFound, "this node does not support that"))
+			t.Errorf("unexpected request for %s", r.URL.Path)
 		}
 		_ = json.NewEncoder(w).Encode(answer)
 	}))
@@ -47,7 +38,7 @@ func earlierNode(t *testing.T, inForce []byte) *api.Client {
 	return api.NewRemoteClient(server.URL, "token", server.Client().Transport.(*http.Transport).TLSClientConfig)
 }
 
-func TestFindLockoutsOnAnEarlierRelease(t *testing.T) {
+func TestFindLockouts(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, os.Mkdir(dir+"/tls", 0o700))
 	issue := func(file string, ca *tls.Certificate, name string) *tls.Certificate {
@@ -76,7 +67,7 @@ listeners: [{kind: tls, address: '10.0.0.1:8883', tls: {require_client_cert: tru
 	const good = "cert_file: right.pem, key_file: right.pem, client_ca_file: site.pem"
 	inForce, err := load(good).Config.YAML()
 	require.NoError(t, err)
-	h := &host{site: &site{Address: "10.0.0.10"}, name: "a", client: earlierNode(t, inForce)}
+	h := &host{site: &site{Address: "10.0.0.10"}, name: "a", client: runningNode(t, inForce)}
 	for files, want := range map[string][]string{
 		good:                              nil,
 		good + ", trust_cluster_ca: true": nil,

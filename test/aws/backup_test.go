@@ -31,10 +31,9 @@ func (s *site) backUp() (key string) {
 	return key
 }
 
-// judgeBackup checks that a backup is encrypted, that no node can destroy it, and that it replaces the job of older instances.
+// judgeBackup checks that a backup is encrypted, and that no node can destroy it.
 func (s *site) judgeBackup() {
 	s.t.Helper()
-	s.on("b", "mqcluster", "backup", "report", "s3", "--interval=6h", "--failed=old")
 	key, bucket := s.backUp(), s.output("bucket")
 	if content := s.cloud.Objects(bucket)[key]; !bytes.HasPrefix(content, []byte("age-encryption.org/v1")) {
 		s.t.Errorf("%s begins with %.30q", key, content)
@@ -46,12 +45,6 @@ func (s *site) judgeBackup() {
 			s.t.Errorf("a node may %s %s: %v %s", method, path, err, out)
 		}
 	}
-	await(s.t, "the old job is forgotten", func() error {
-		if s.tickAll(); strings.Contains(s.on("a", "mqcluster", "status"), "job s3") {
-			return errors.New("status still shows it")
-		}
-		return nil
-	})
 }
 
 // failBackup has the bucket refuse an upload. The other nodes and CloudWatch show that until a backup succeeds.

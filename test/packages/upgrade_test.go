@@ -37,7 +37,7 @@ func previousRuns(t *testing.T, s *scratch) {
 	s.run("dpkg-deb", "--extract", "/debs/this.deb", "/root/new")
 	// apt must see the new package as an upgrade.
 	s.run("dpkg", "--compare-versions", s.run("dpkg-query", "--show", "--showformat=${Version}", "mqcluster"), "le", fromMake(t, "PACKAGE_VERSION")+"-1")
-	if got := s.run("/root/new/usr/bin/mqcluster", "status"); !strings.Contains(got, "version 0.5.0\n") || strings.Contains(got, "devel") {
+	if got := s.run("/root/new/usr/bin/mqcluster", "status"); !strings.Contains(got, "version 0.6.0\n") || strings.Contains(got, "devel") {
 		t.Errorf("status does not name the release of the old node:\n%s", got)
 	}
 }

@@ -145,8 +145,8 @@ func (l *lab) followTutorial(variable, config string) {
 		own := strings.NewReplacer("id: a", "id: "+name, l.address("a")+":", l.address(name)+":")
 		l.put(name, "/etc/mqcluster/mqcluster.yaml", []byte(own.Replace(config)))
 		command := "runuser -u mqcluster -- " + strings.Replace(commands[i], "MQ1.…", token, 1)
-		if variable != "DEB" { // The previous release needs another directory, and its file has other values than the flags.
-			command = "cd /; " + strings.SplitN(command, " --node", 2)[0]
+		if variable != "DEB" { // The file of the previous release has other values than the flags.
+			command, _, _ = strings.Cut(command, " --node")
 		}
 		if out := l.on(name, command); token == "" {
 			token = regexp.MustCompile(`MQ1\.[\w.-]+`).FindString(out)

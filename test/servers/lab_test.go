@@ -258,8 +258,7 @@ func (l *lab) other(name string) string {
 func (l *lab) awaitStandby(name string) {
 	l.t.Helper()
 	l.awaitOn(name, "mqcluster status --check && /usr/libexec/keepalived/mqcluster-check")
-	l.awaitOn(name, `# An endpoint of release 0.5.0 records no state.
-		{ cat /run/mqcluster-endpoint/keepalived || journalctl -u keepalived -o cat --grep 'Entering .* STATE'; } | tail -n 1 | grep -E 'BACKUP|MASTER'`)
+	l.awaitOn(name, "grep -E 'BACKUP|MASTER' /run/mqcluster-endpoint/keepalived")
 }
 
 // fingerprint describes what a refused apply must leave as it is: the configuration, the packages, and the last start and reload of

@@ -278,7 +278,7 @@ func TestPlanHidesTokens(t *testing.T) {
 	}
 }
 
-// TestUpgradeOfTheModule starts with the module and the package of 0.5.0, and keeps the variables and the state.
+// TestUpgradeOfTheModule starts with the module and the package of the previous release, and keeps the variables and the state.
 func TestUpgradeOfTheModule(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, "abc")
@@ -286,20 +286,15 @@ func TestUpgradeOfTheModule(t *testing.T) {
 	here, err := os.Getwd()
 	require.NoError(t, err)
 	l.local(fmt.Sprintf(`mkdir new && mv %s/*.tf %[1]s/*.sh new && cp "$PREVIOUS_DEB" mqcluster.deb
-		git -C '%[2]s/../..' archive 66ec7b7f:deploy/terraform/roots/servers | tar -x -C %[1]s`, s.root, here))
+		git -C '%[2]s/../..' archive 6414ea11:deploy/terraform/roots/servers | tar -x -C %[1]s`, s.root, here))
 	at := s.useOwnCA()
 	at.Password, s.vars["package"] = "password-of-dev", l.dir+"/mqcluster.deb"
-	siteCA := string(readFile(t, s.root+"/ca.pem"))
 	s.apply()
 	l.on("a", "echo "+at.Password+" | mqcluster user add dev --stdin; mqcluster acl set user:dev 'allow both #'")
 	tr := l.startTraffic(at)
 	before, holder := l.status("a"), l.holder()
 
-	l.local(`cp new/* ` + s.root + ` && cp "$DEB" mqcluster.deb`)
-	s.refuses("devices would be locked out") // The old module has overwritten the site's ca.pem.
-	s.write("ca.pem", siteCA)
-
-	l.local(`cp "$PREVIOUS_DEB" mqcluster.deb`)
+	l.local("cp new/* " + s.root)
 	if steps := s.apply(); len(steps) > 0 {
 		t.Errorf("the new module with the old package has the steps %v", steps)
 	}

@@ -29,7 +29,7 @@ func TestRefusals(t *testing.T) {
 		dpkg-deb -Znone --build foreign foreign.deb`)
 	s.vars["package"] = l.dir + "/foreign.deb"
 	s.refuses("use a package for the architecture")
-	// Like the releases before 0.5.0, this program has no command for the module.
+	// This program reports no feature level.
 	l.local("cp /bin/true foreign/usr/bin/mqcluster && dpkg-deb -Znone --build foreign foreign.deb && rm -r foreign")
 	s.refuses("the package is too old for this module")
 	s.vars["package"] = os.Getenv("DEB")

@@ -4,16 +4,14 @@
 #
 # One Prometheus can monitor several clusters. An alert about a whole cluster therefore
 # aggregates by the label mqcluster, which it takes from mqcluster:member. Its "or" keeps
-# the series of nodes that have no such label.
+# the series of nodes for which that has no value yet.
 groups:
   - name: mqcluster
     rules:
-      # The cluster of each node. Nodes before 0.4.0 do not say, so a namespace that
-      # has one counts as one cluster. Otherwise a rolling upgrade would look like two clusters.
+      # The cluster of each node.
       - record: mqcluster:member
         expr: |
           topk by (job, namespace, cluster, instance) (1, max by (job, namespace, cluster, instance, mqcluster) (mqcluster_node_info))
-          unless on (job, namespace, cluster) mqcluster_node_info{mqcluster=""}
       - alert: MqclusterNodeUnreachable
         expr: 'up{job="mqcluster"} == 0'
         for: 1m

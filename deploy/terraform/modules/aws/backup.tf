@@ -54,7 +54,7 @@ resource "aws_s3_bucket_lifecycle_configuration" "backup" {
       days_after_initiation = 1
     }
   }
-  # Manual backups, and those of instances that an earlier version of the module created.
+  # Manual backups.
   rule {
     id     = "old"
     status = "Enabled"

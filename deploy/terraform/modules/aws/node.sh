@@ -287,13 +287,13 @@ settle() {
   done
 }
 
-# count_backup tells CloudWatch of this node's new backup. That replaces the job s3 of earlier instances.
+# count_backup tells CloudWatch of this node's new backup.
 count_backup() {
   local last
   last=$(curl -sSf -m 10 "http://$ADDRESS:$HEALTH_PORT/metrics" |
     awk '$1 == "mqcluster_backup_last_success_timestamp_seconds" { printf "%.0f", $2 }') || return
   [ "${last:-0}" -gt $((EPOCHSECONDS - 86400)) ] && [ "$last" != "$(cat "$backup_stamp" 2>/dev/null)" ] || return 0
-  numbers BackupsPut=1 && mqcluster backup report s3 --forget >/dev/null && echo "$last" >"$backup_stamp"
+  numbers BackupsPut=1 && echo "$last" >"$backup_stamp"
 }
 
 tick() {

@@ -106,10 +106,6 @@ for host in $names; do
   send_files "$host"
   inspect "$host"
 done
-case $reports in
-*'"lockouts":'*) ;;
-*) echo "warning: a package before version 0.6.0 neither lists the changes nor checks whether they lock devices out" ;;
-esac
 
 # The hosts of members that are no longer wanted are stopped if they can be reached.
 former=$(ask former) || fail "the hosts could not be compared."

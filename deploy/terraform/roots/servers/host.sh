@@ -32,6 +32,12 @@ packed() {
   fi 9>&-
 }
 
+# is_supported succeeds if the package has at least the feature level of release 0.6.0.
+is_supported() {
+  local pattern="\"feature_level\": *([0-9]+)"
+  [[ $(packed version -o json) =~ $pattern ]] && [ "${BASH_REMATCH[1]}" -ge 22 ]
+}
+
 # Descriptor 8 is locked while an operator is at work, and descriptor 9 while one of the commands is.
 exec 9>>$request.step.lock
 
@@ -57,7 +63,7 @@ flock 9
 [ "$(cat $request/run 2>/dev/null)" = "$run" ] || fail "the lock on this host was lost, perhaps through a reboot"
 
 case $command in
-has) [ "$(cat $package/sha256 2>/dev/null)" != "$1" ] || echo yes ;;
+has) [ "$(cat $package/sha256 2>/dev/null)" != "$1" ] || ! is_supported || echo yes ;;
 stage)
   rm -rf $package
   mkdir -p $package/root
@@ -69,7 +75,7 @@ stage)
   rpm) cpio --extract --make-directories --no-absolute-filenames --directory $package/root < <(rpm2cpio $package/package.rpm) 2>/dev/null ;;
   esac || fail "this host cannot unpack the package: use a deb for Debian and Ubuntu, and an rpm for the RHEL family"
   packed version >/dev/null || fail "the program in the package does not run here: if the error above is about its format, use a package for the architecture $(uname -m)"
-  packed servers --help | grep -q PROTOCOL || fail "the package is too old for this module: use version 0.5.0 or later"
+  is_supported || fail "the package is too old for this module: use version 0.6.0 or later"
   echo "$1" >$package/sha256
   ;;
 receive) cat >"$request/$1" ;;
