@@ -13,7 +13,8 @@
 #
 # A root says by three outputs how that is done there:
 #   gate_command     a command of the shell that succeeds when one node may be taken
-#                    down: all are ready, and as many vote as shall
+#                    down: all are ready, and as many vote as shall. Its exit code 3
+#                    says that waiting will not help
 #   balance_command  one that spreads the clients evenly again: a node comes
 #                    back without any, and the last one stays so
 #   replace          a line for each node: its name, then the addresses of the
@@ -50,6 +51,8 @@ gate() {
   while [ "$good" -lt 3 ]; do
     if said=$(bash -c "$command" 2>&1); then
       good=$((good + 1))
+    elif [ $? = 3 ]; then
+      fail "no node is taken down, because $said"
     else
       good=0
       [ "$SECONDS" -lt "$end" ] || fail "the cluster is not well, so no node is taken down: $said"

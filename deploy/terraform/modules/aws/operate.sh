@@ -4,7 +4,8 @@
 # What an operator's machine asks of the nodes. NODES is a list of name=user@address;
 # REMOTE is the command that runs another one there.
 #
-#   gate        succeed if every node is ready and VOTERS of them vote
+#   gate        succeed if every node is ready and VOTERS of them vote; exit with 3
+#               if the cluster is too old for a rolling upgrade
 #   balance     spread the clients evenly over the nodes
 #   leave       take NODE, which is not among NODES, out of CLUSTER, or fail
 #   destroying  record that all of CLUSTER is being destroyed, so that no node has to leave
@@ -22,8 +23,25 @@ ask() {
   ${REMOTE:?} "$target" sudo "$@" </dev/null 2>&1
 }
 
+# check_upgrade_path fails if the cluster is below the feature level of 0.6.0. The package is at least as new as
+# this module, so a replaced node would not talk to the others. A node without a quorum may not know the level.
+check_upgrade_path() {
+  local node status answered=
+  for node in ${NODES:?}; do
+    status=$(ask "$node" mqcluster status -o json) || continue
+    if [[ $status =~ \"reached_feature_level\":\ *([0-9]+) ]] && [ "${BASH_REMATCH[1]}" -ge 22 ]; then return 0; fi
+    if [[ $status =~ \"quorum\":\ *true ]]; then answered=yes; fi
+  done
+  [ -n "$answered" ] || return 0
+  echo "the cluster is too old for a rolling upgrade:" \
+    "upgrade to 0.6.0 first, or stop all nodes and start them with the new version." \
+    "If the nodes run 0.6.0, remove or upgrade the member that is down. See docs/operations/upgrade.md."
+  return 3
+}
+
 gate() {
   local node status up
+  check_upgrade_path
   for node in ${NODES:?}; do
     status=$(ask "$node" mqcluster status --check) || { echo "node ${node%%=*} is not ready: $status"; return 1; }
   done

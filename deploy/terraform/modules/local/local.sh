@@ -7,7 +7,7 @@
 #
 #   open       make DIRECTORY, or refuse (PROGRAM)
 #   close      end every process that is written down, remove DIRECTORY
-#   program    remember what nodes are started with (PROGRAM)
+#   program    remember what nodes are started with (PROGRAM), or refuse as gate does
 #   start      start a node, made with init or join if its disk is empty
 #              (NODE, CLIENT, MESH, HEALTH; API for the dashboard)
 #   leave      take a node out of the cluster, or fail (NODE)
@@ -17,7 +17,8 @@
 #   settle     take members out of the cluster that are not among NODES
 #   balance    start HAProxy and wait until it listens (CONFIG, PORT)
 #   unbalance  end it
-#   gate       succeed if every one of NODES is ready and votes
+#   gate       succeed if every one of NODES is ready and votes; exit with 3 if the
+#              cluster is too old for a rolling upgrade to the program
 #
 # A process is written down as "pid start boot" before it is what it will be: a
 # process id that was given to another process, or is of another boot, is never
@@ -262,9 +263,27 @@ balance() {
   done
 }
 
+# check_upgrade_path PROGRAM fails if that is newer than 0.6.0, and the running cluster is below the feature level
+# of 0.6.0: a restarted node would not talk to the others. A node without a quorum may not know the level.
+check_upgrade_path() {
+  local record status answered=
+  [[ $("$1" version -o json) =~ \"feature_level\":\ *([0-9]+) ]] && [ "${BASH_REMATCH[1]}" -gt 22 ] || return 0
+  for record in "$DIRECTORY"/n*/node.json; do
+    [ -e "$record" ] && status=$("$1" status -o json --data-dir "${record%/*}" 2>/dev/null) || continue
+    if [[ $status =~ \"reached_feature_level\":\ *([0-9]+) ]] && [ "${BASH_REMATCH[1]}" -ge 22 ]; then return 0; fi
+    if [[ $status =~ \"quorum\":\ *true ]]; then answered=yes; fi
+  done
+  [ -n "$answered" ] || return 0
+  echo "the cluster is too old for a rolling upgrade:" \
+    "upgrade to 0.6.0 first, or stop all nodes and start them with the new version." \
+    "If the nodes run 0.6.0, remove or upgrade the member that is down. See docs/operations/upgrade.md."
+  return 3
+}
+
 gate() {
   : "${NODES:?}"
   local name member
+  check_upgrade_path "$(cat "$DIRECTORY/program")"
   for name in $NODES; do
     mq status --check --data-dir "$DIRECTORY/$name" >/dev/null || return 1
     member=$name
@@ -279,7 +298,7 @@ case ${1:-} in
   become) shift && become "$@" ;;
   open) open_site ;;
   close) close_site ;;
-  program) echo "${PROGRAM:?}" >"$DIRECTORY/program" ;;
+  program) check_upgrade_path "${PROGRAM:?}" && echo "$PROGRAM" >"$DIRECTORY/program" ;;
   start) start ;;
   stop) finish "${NODE:?}" ;;
   leave) leave ;;
