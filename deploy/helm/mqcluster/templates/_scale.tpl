@@ -27,11 +27,8 @@ every node that stops counts as a voter. Takes a dict:
 {{- if and $live (gt (int $live.spec.replicas) $to) }}
   {{- $unready := $to }}
   {{- range until $to }}
-    {{- $pod := lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name .) }}
-    {{- range dig "status" "conditions" list $pod }}
-      {{- if and (eq .type "Ready") (eq .status "True") (not $pod.metadata.deletionTimestamp) }}
-        {{- $unready = sub $unready 1 }}
-      {{- end }}
+    {{- if include "mqcluster.podIsReady" (lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name .)) }}
+      {{- $unready = sub $unready 1 }}
     {{- end }}
   {{- end }}
   {{- $changed := ne (dig "metadata" "annotations" "checksum/pod" "" $live) (include "mqcluster.pod" . | sha256sum) }}

@@ -1,3 +1,4 @@
+{{- include "mqcluster.guardUpgradePath" . }}
 {{- include "mqcluster.guardQuorum" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
