@@ -54,8 +54,7 @@ func backupAlarms(o *api.Overview, jobs []api.BackupJob, needsHistory bool) (all
 	return all
 }
 
-// omittedHistoryAlarm returns the alarm for backups without history segments. It must not say "scheduled
-// backup of job": the released AWS module repeats its backup every 5 minutes while status shows those words.
+// omittedHistoryAlarm returns the alarm for backups without history segments.
 func omittedHistoryAlarm(j *api.BackupJob, node, about string, owner phrase) api.Alarm {
 	remedy := say("turn on the setting backup.history (mqcluster setting set backup.history on)")
 	if j.External {

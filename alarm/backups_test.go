@@ -61,9 +61,6 @@ func TestOmittedHistoryAlarm(t *testing.T) {
 		var got []string
 		for _, a := range backupAlarms(o, tt.jobs, tt.needed) {
 			got = append(got, a.Kind+" "+a.Node+"/"+a.About)
-			if strings.Contains(a.Text, "scheduled backup of job") {
-				t.Errorf("%s: the released AWS script would repeat its backup for %q", name, a.Text)
-			}
 		}
 		if strings.Join(got, ", ") != tt.want {
 			t.Errorf("%s: got %q, want %q", name, got, tt.want)

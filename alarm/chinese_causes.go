@@ -4,7 +4,6 @@ package alarm
 // reasons for which a TLS handshake fails.
 var chineseCauses = map[string]string{ //nolint:gosec // translations, not credentials
 	"a delayed message has an invalid delay or no topic":               "延迟消息的延迟时间无效或缺少主题",
-	"$delayed is not available until every node is upgraded":           "所有节点升级之后才能使用 $delayed",
 	"limit of delayed messages reached":                                "延迟消息已达到上限",
 	"a delayed message was overdue by more than delayed.max_late":      "延迟消息的逾期时间超过了 delayed.max_late",
 	"the publisher of a delayed message lost access before it was due": "延迟消息到期前，其发布者已失去权限",
@@ -61,7 +60,6 @@ var chineseCauses = map[string]string{ //nolint:gosec // translations, not crede
 	"reserved topic":                                                               "该主题由服务器保留",
 	"invalid $history filter":                                                      "$history 过滤器无效",
 	"no history records the topics of a $history filter":                           "$history 过滤器中的主题没有被记录",
-	"$history is not available until every node is upgraded":                       "所有节点升级完成之前无法使用 $history",
 	"the start of a $history subscription could not be found":                      "找不到 $history 订阅的起点",
 	"limit of 100 $history subscriptions per session reached":                      "已达到每个会话 100 个 $history 订阅的上限",
 	"too many topic levels":                                                        "主题层级过多",

@@ -21,7 +21,7 @@ const (
 )
 
 // Overdue summarises the devices of one role, or the topics of one history, that have not been heard of for longer
-// than After. The JSON names are those with which released versions report devices.
+// than After. The JSON names are those with which nodes report devices to each other.
 type Overdue struct {
 	About string        `json:"role"`
 	After time.Duration `json:"after_ns"`

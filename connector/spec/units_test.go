@@ -15,7 +15,7 @@ import (
 	"github.com/mqcluster/mqcluster/test/support/quantities"
 )
 
-// releasedQueueBytes is how b515b8a reads queue.max_bytes. Do not change it.
+// releasedQueueBytes parses the forms of queue.max_bytes that stored connectors have. Do not change it.
 func releasedQueueBytes(text string) (uint64, bool) {
 	digits, unit := text, uint64(1)
 	for i, suffix := range []string{"KiB", "MiB", "GiB", "TiB"} {

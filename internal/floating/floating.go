@@ -21,8 +21,8 @@ import (
 const (
 	// HAProxyFile has the address, and names the node to which the endpoint belongs.
 	HAProxyFile = "/etc/haproxy/haproxy.cfg"
-	// RecordScript records an event in a file of RunDir: its name, and the seconds since the boot. An endpoint that release
-	// 0.5.0 has installed lacks this script.
+	// RecordScript records an event in a file of RunDir: its name, and the seconds since the boot. A host whose endpoint was
+	// last installed before release 0.6.0 lacks this script, whatever version its node runs.
 	RecordScript = "/usr/libexec/keepalived/mqcluster-record"
 	// RunDir has the last event of each of keepalived, haproxy and install.
 	RunDir = "/run/mqcluster-endpoint"

@@ -10,7 +10,7 @@ import (
 // Source reads the recorded messages of all histories, merged in Raft log order. It is safe for concurrent
 // use.
 type Source interface {
-	// Check returns ErrNotUpgraded or ErrNotRecorded if the filter cannot be read. It does not block.
+	// Check returns ErrNotRecorded if the filter cannot be read. It does not block.
 	Check(filter string) error
 	// Locate returns the cursor at which a replay starts. Kind Last counts only messages up to upTo, unless
 	// that is 0. It may block on the disk, and waits a short time for a missing segment.
@@ -19,11 +19,8 @@ type Source interface {
 	Read(Query) (Page, error)
 }
 
-// The errors of Source.Check.
-var (
-	ErrNotUpgraded = errors.New("history is not available until every node is upgraded")
-	ErrNotRecorded = errors.New("no history records any topic of the filter")
-)
+// ErrNotRecorded is the error of Source.Check.
+var ErrNotRecorded = errors.New("no history records any topic of the filter")
 
 // Cursor is the progress of a history replay: a point between two recorded messages.
 type Cursor struct {

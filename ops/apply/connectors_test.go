@@ -13,7 +13,8 @@ import (
 
 // Connectors are stored with various levels, and apply compares the whole command with the stored one.
 func TestUnchangedConnectorKeepsItsVersionAndQueue(t *testing.T) {
-	const definition = "from: [a], webhook: {url: 'http://127.0.0.1:2', expect: {status: [303], body: saved}}"
+	// It has no secrets, whose encryption differs each time.
+	const definition = "from: [a], queue: {max_messages: 10}, kafka: {brokers: ['127.0.0.1:2'], plaintext: true, topic: t}"
 	for _, level := range []uint32{0, 15, 17, 20, 21} {
 		s := newSite(t)
 		q := connectorapi.Request{Name: "h", Text: "{name: h, " + definition + "}"}

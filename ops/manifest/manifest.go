@@ -151,7 +151,7 @@ type Section[T any] struct {
 	Help string // for the schema
 	// Default has the values of omitted fields. An export omits fields that have these values.
 	Default T
-	// OmitEmpty leaves an empty section out of an export, so that releases which do not know it accept the file.
+	// OmitEmpty leaves an empty section out of an export. It is for kinds that most clusters do not use.
 	OmitEmpty bool
 
 	CheckName func(name string) error

@@ -10,7 +10,7 @@ import (
 	"github.com/mqcluster/mqcluster/test/harness"
 )
 
-func TestUpgradedClusterWarnsOfOmittedHistory(t *testing.T) {
+func TestOlderReleasesWarnOfOmittedHistory(t *testing.T) {
 	t.Parallel()
 	v := harness.NewVault(t)
 	dir := filepath.Join(v.Dir, "scheduled")

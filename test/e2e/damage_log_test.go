@@ -14,27 +14,38 @@ import (
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
-// A voter that has lost its Raft log must not help a stale node to win an election. It waits for the
-// node that has the messages, and rejoins as a new store.
 func TestDamageLostLog(t *testing.T) {
 	t.Parallel()
-	released := buildOf(t, thirdRelease)
-	for _, tt := range []struct {
-		name    string
-		program string // writes the data directories
-		victim  int    // 0 is the founder
-		lost    []string
-	}{
-		{"log", "", 1, []string{"raft"}},
-		{"log and state", "", 1, []string{"raft", "state"}},
-		{"log of the founder", "", 0, []string{"raft"}},
-		{"log and state of the founder", "", 0, []string{"raft", "state"}},
-		{"log of a release", released, 1, []string{"raft"}},
-		{"log and state of a release", released, 1, []string{"raft", "state"}},
-	} {
+	testLostLog(t, "", []lostLog{
+		{"log", 1, []string{"raft"}},
+		{"log and state", 1, []string{"raft", "state"}},
+		{"log of the founder", 0, []string{"raft"}},
+		{"log and state of the founder", 0, []string{"raft", "state"}},
+	})
+}
+
+func TestOlderReleasesLostLog(t *testing.T) {
+	t.Parallel()
+	testLostLog(t, buildOf(t, thirdRelease), []lostLog{
+		{"log", 1, []string{"raft"}},
+		{"log and state", 1, []string{"raft", "state"}},
+	})
+}
+
+// lostLog names a node, where 0 is the founder, and the directories that it loses.
+type lostLog struct {
+	name   string
+	victim int
+	lost   []string
+}
+
+// A voter that has lost its Raft log must not help a stale node to win an election. It waits for the
+// node that has the messages, and rejoins as a new store. program writes the data directories.
+func testLostLog(t *testing.T, program string, cases []lostLog) {
+	for _, tt := range cases {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			c := harness.NewCluster(t, harness.Options{Program: tt.program, Rebuilds: true, Flags: quickFailover})
+			c := harness.NewCluster(t, harness.Options{Program: program, Rebuilds: true, Flags: quickFailover})
 			victim, intact, stale := c.Nodes[tt.victim], c.Nodes[1-tt.victim], c.Nodes[2]
 			messages := newLedger(intact, "ledger")
 			stale.Kill()

@@ -21,7 +21,6 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/internal/atomicfile"
-	"github.com/mqcluster/mqcluster/internal/fault"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
@@ -324,10 +323,6 @@ blocked, with a warning, because the cluster cannot check that you typed it corr
 			return r.Call(cmd, func(ctx context.Context, c *api.Client) error {
 				if user != "" {
 					change, err := c.RevokeUserCerts(ctx, user)
-					onlyOtherCA := len(change.WarningCodes) == 1 && change.WarningCodes[0].Code == fault.CertificatesOfOtherCA
-					if len(change.Warnings) > 0 && !onlyOtherCA {
-						return r.ShowChange(change, err, "the listed certificates that the cluster's CA issued to "+user+" are revoked")
-					}
 					return r.ShowChange(change, err, "all certificates that the cluster's CA issued to "+user+" are revoked")
 				}
 				change, err := c.RevokeCert(ctx, args[0])

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"strings"
 	"sync"
@@ -86,7 +87,7 @@ func open(t testing.TB) *Node {
 // NewChanges returns another service that commits to this node's log, as that of a second node would.
 func (n *Node) NewChanges() *change.Service {
 	changes := &change.Service{
-		Cluster: cluster.New("a", n, n.Store, n), Store: n.Store,
+		Cluster: cluster.New("a", n, n.Store, n), Store: n.Store, Logger: slog.New(slog.DiscardHandler),
 		WaitApplied:   func(context.Context, uint64) ([]string, error) { return nil, nil },
 		AwaitEnforced: func(_ context.Context, missing []string) []string { return missing },
 		LeaderApplied: func(context.Context) (uint64, error) { return n.Index, nil },
