@@ -42,19 +42,27 @@ type ConnInfo struct {
 	Profile func(Credentials) []byte
 }
 
+// identity says who a client is. Its methods report on the client to traces, metrics and the server log. It needs no
+// lock, because only the handshake writes its plain fields.
+type identity struct {
+	b          *Broker
+	accepted   atomic.Bool // CONNACK is queued
+	idAssigned bool        // the server chose the client ID
+	id, user   string
+	info       ConnInfo
+}
+
 // client is one MQTT connection. Plain fields are set during the handshake and not changed later, unless a
 // comment says otherwise. A tick is a value of Broker.tick.
 type client struct {
-	b    *Broker
+	identity
 	cfg  *Config // as of the time of connecting, because CONNACK announced its limits
 	conn net.Conn
-	info ConnInfo
 	done chan struct{} // closed when the connection has been cleaned up
 	// unwatchCtx cancels the disconnect that the end of Serve's context would cause.
 	unwatchCtx   func() bool
 	unregistered bool // it may no longer be scheduled; under sweepSchedule.mu
 
-	id, user     string
 	version      byte
 	maxPacketOut int // the client's Maximum Packet Size; 0 means no limit
 	window       int // outgoing QoS 1 and 2 messages allowed in flight; InProcessClient.SetWindow changes it under mu
@@ -87,7 +95,6 @@ type client struct {
 
 	// The fields that sweepLoop reads at a visit are adjacent in memory.
 	keepAlive        int64         // 1.5 times the keep alive, in ns; 0 if it is off
-	accepted         atomic.Bool   // CONNACK is queued, so keepAlive applies
 	lastRead         atomic.Int64  // tick of the last read
 	lastReadIndex    atomic.Uint64 // the Raft index that was applied at that time
 	openedAt         time.Duration // since Broker.start
@@ -122,8 +129,7 @@ type client struct {
 	accessEnded      atomic.Pointer[KickReason]        // why its login is no longer valid; nil while it is
 	closeOnce        sync.Once
 
-	suspended  []string // the shared subscriptions that the ACL rules denied when the session was resumed
-	idAssigned bool     // the server chose the client ID
+	suspended []string // the shared subscriptions that the ACL rules denied when the session was resumed
 
 	// The local subscriptions, under Broker.subMu.
 	subs        []*subscription
@@ -168,14 +174,14 @@ func (c *client) permissions() *cachedPermissions {
 }
 
 // credentials returns the client's ID, certificates and address, without user name and password.
-func (c *client) credentials() Credentials {
-	return Credentials{ClientID: c.id, Assigned: c.idAssigned, Certificates: c.info.Certificates,
-		Listener: c.info.Listener, Address: c.info.Remote, Conn: c.info.Number}
+func (who *identity) credentials() Credentials {
+	return Credentials{ClientID: who.id, Assigned: who.idAssigned, Certificates: who.info.Certificates,
+		Listener: who.info.Listener, Address: who.info.Remote, Conn: who.info.Number}
 }
 
 func newClient(b *Broker, conn net.Conn, info ConnInfo) *client {
 	cfg := b.Config()
-	c := &client{b: b, cfg: cfg, conn: conn, info: info, done: make(chan struct{}), maxPacketIn: cfg.MaxPacketSize, receiveMax: cfg.ReceiveMaximum}
+	c := &client{identity: identity{b: b, info: info}, cfg: cfg, conn: conn, done: make(chan struct{}), maxPacketIn: cfg.MaxPacketSize, receiveMax: cfg.ReceiveMaximum}
 	c.cond.L = &c.mu
 	c.lastRead.Store(b.tick.Load())
 	c.openedAt = time.Since(b.start)

@@ -64,7 +64,7 @@ func (c *client) handleConnect() error {
 	ack.SessionPresent = present(claimed) && c.version > 3 // 3.1 has no such flag
 	c.notifyAuthenticated()
 	err = c.sendConnack(ack)
-	c.logConnect(claimed.Present)
+	c.logConnect(c.version, claimed.Present)
 	if err != nil {
 		c.in.err = err
 		return err
@@ -77,9 +77,9 @@ func (c *client) handleConnect() error {
 
 // notifyCredentialsReceived informs the listener that the client has sent its credentials, so that any
 // further delay is the broker's.
-func (c *client) notifyCredentialsReceived() {
-	if c.info.OnCredentials != nil {
-		c.info.OnCredentials()
+func (who *identity) notifyCredentialsReceived() {
+	if who.info.OnCredentials != nil {
+		who.info.OnCredentials()
 	}
 }
 
@@ -88,9 +88,9 @@ func (c *client) notifyCredentialsReceived() {
 const maxWaitingConnect = 8 << 10
 
 // notifyAuthenticated frees the connection's login slot. It may be called more than once.
-func (c *client) notifyAuthenticated() {
-	if c.info.OnAuthenticated != nil {
-		c.info.OnAuthenticated()
+func (who *identity) notifyAuthenticated() {
+	if who.info.OnAuthenticated != nil {
+		who.info.OnAuthenticated()
 	}
 }
 
@@ -167,11 +167,11 @@ func (c *client) applyConnectOptions(p *packets.Packet) (assigned string) {
 
 // claimedUser returns the user name that the client logs in with, which is not verified yet. An empty one counts
 // as absent, because tools send one when their form field is left blank.
-func (c *client) claimedUser(p *packets.Packet) string {
-	if c.info.IgnoreUsername && c.info.UserFromCert != "" {
-		return c.info.UserFromCert
+func (who *identity) claimedUser(p *packets.Packet) string {
+	if who.info.IgnoreUsername && who.info.UserFromCert != "" {
+		return who.info.UserFromCert
 	}
-	return cmp.Or(string(p.Connect.Username), c.info.UserFromCert)
+	return cmp.Or(string(p.Connect.Username), who.info.UserFromCert)
 }
 
 var errNoUsername = &refusal{codec.ReasonNotAuthorized,

@@ -75,9 +75,9 @@ func (c *client) addDisconnectReason(rel *logpb.Release, end closeInfo) {
 
 // logConnect and logDisconnect write to the server log if LogConnections is set, and may block. Text that the
 // client chose goes into attributes, which the log handlers escape.
-func (c *client) logConnect(resumed bool) {
-	if c.b.Config().LogConnections {
-		c.b.log.Info("client connected", append(c.logAttrs(), "listener", c.info.Listener, "protocol", c.version, "resumed", resumed)...)
+func (who *identity) logConnect(version byte, resumed bool) {
+	if who.b.Config().LogConnections {
+		who.b.log.Info("client connected", append(who.logAttrs(), "listener", who.info.Listener, "protocol", version, "resumed", resumed)...)
 	}
 }
 
@@ -93,6 +93,6 @@ func (c *client) logDisconnect(end closeInfo) {
 }
 
 // logAttrs returns the server log attributes that identify the client.
-func (c *client) logAttrs() []any {
-	return []any{"client", shortenName(c.id), "user", shortenName(c.user), "address", c.info.Remote.String()}
+func (who *identity) logAttrs() []any {
+	return []any{"client", shortenName(who.id), "user", shortenName(who.user), "address", who.info.Remote.String()}
 }

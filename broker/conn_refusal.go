@@ -65,14 +65,14 @@ func refusedReasons() []string {
 }
 
 // recordRefusal counts, logs and traces a refused request of the client. detail holds key-value pairs.
-func (c *client) recordRefusal(reason string, detail ...any) {
-	c.reportRefusal(problems.Report{Reason: reason, User: c.user, Detail: detail})
+func (who *identity) recordRefusal(reason string, detail ...any) {
+	who.reportRefusal(problems.Report{Reason: reason, User: who.user, Detail: detail})
 }
 
 // recordLoginFailure maps an authentication error to a refusal reason, and counts, logs and traces it.
 // claimedUser is the unverified name that the client sent.
-func (c *client) recordLoginFailure(claimedUser string, err error) {
-	r := problems.Report{Reason: refusedAuth, User: cmp.Or(claimedUser, c.user), Detail: []any{"err", err}}
+func (who *identity) recordLoginFailure(claimedUser string, err error) {
+	r := problems.Report{Reason: refusedAuth, User: cmp.Or(claimedUser, who.user), Detail: []any{"err", err}}
 	for _, known := range []struct {
 		is            error
 		reason, cause string
@@ -94,25 +94,25 @@ func (c *client) recordLoginFailure(claimedUser string, err error) {
 			break
 		}
 	}
-	c.reportRefusal(r)
+	who.reportRefusal(r)
 }
 
 // reportRefusal increments the refusal metric for r.Reason and passes r to reportProblem.
-func (c *client) reportRefusal(r problems.Report) {
-	c.b.m.refusals[r.Reason].Inc()
-	c.reportProblem(r)
+func (who *identity) reportRefusal(r problems.Report) {
+	who.b.m.refusals[r.Reason].Inc()
+	who.reportProblem(r)
 }
 
 // reportProblem adds the client's ID and address to r, and during the login its certificate's subject. It sends
 // r to traces and to Deps.Problems, which writes to the server log, so it may block.
-func (c *client) reportProblem(r problems.Report) {
-	r.Client, r.Source = c.id, problems.Source(c.info.Remote.Addr()).String()
-	r.More = append([]any{"client", c.id, "user", r.User}, r.More...)
-	if len(c.info.Certificates) > 0 && !c.accepted.Load() {
-		r.Detail = append([]any{"certificate", subjectOf(c.info.Certificates[0])}, r.Detail...)
+func (who *identity) reportProblem(r problems.Report) {
+	r.Client, r.Source = who.id, problems.Source(who.info.Remote.Addr()).String()
+	r.More = append([]any{"client", who.id, "user", r.User}, r.More...)
+	if len(who.info.Certificates) > 0 && !who.accepted.Load() {
+		r.Detail = append([]any{"certificate", subjectOf(who.info.Certificates[0])}, r.Detail...)
 	}
-	c.traceRefusal(&r)
-	c.b.deps.Problems.Record(r)
+	who.traceRefusal(&r)
+	who.b.deps.Problems.Record(r)
 }
 
 // subjectOf returns a certificate's subject, short enough to leave room for the reason in a problem's detail.
@@ -157,8 +157,8 @@ func authRefusal(err error) error {
 }
 
 // refuseUnavailable records and returns a Server unavailable refusal of a CONNECT.
-func (c *client) refuseUnavailable(text string) error {
-	c.recordRefusal(refusedUnavailable, "err", text)
+func (who *identity) refuseUnavailable(text string) error {
+	who.recordRefusal(refusedUnavailable, "err", text)
 	return &refusal{codec.ReasonServerUnavailable, text}
 }
 

@@ -186,10 +186,10 @@ func (c *client) evict(reason, why string, detail ...any) {
 }
 
 // reportSlowClient logs why a slow consumer is disconnected, on a new goroutine, because logging may block.
-func (c *client) reportSlowClient(reason, why string, detail ...any) {
+func (who *identity) reportSlowClient(reason, why string, detail ...any) {
 	r := problems.Report{
-		Reason: reason, User: c.user, Detail: append([]any{"err", why}, detail...),
+		Reason: reason, User: who.user, Detail: append([]any{"err", why}, detail...),
 		Line: "disconnecting a client that is not reading its messages",
 	}
-	c.b.wg.Go(func() { c.reportProblem(r) })
+	who.b.wg.Go(func() { who.reportProblem(r) })
 }

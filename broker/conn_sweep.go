@@ -110,14 +110,14 @@ func (c *client) addToReport(counter *atomic.Int32, n int) {
 }
 
 // reportDropCount resets the counter n of dropped messages, and reports them as a problem if there were any.
-func (c *client) reportDropCount(n *atomic.Int32, reason, line string) {
+func (who *identity) reportDropCount(n *atomic.Int32, reason, line string) {
 	if n.Load() == 0 {
 		return
 	}
 	lost := int(n.Swap(0))
 	// The server log may block, which must not delay the caller.
-	c.b.wg.Go(func() {
-		c.reportProblem(problems.Report{Reason: reason, User: c.user, Count: lost, Line: line, More: []any{"messages", lost}})
+	who.b.wg.Go(func() {
+		who.reportProblem(problems.Report{Reason: reason, User: who.user, Count: lost, Line: line, More: []any{"messages", lost}})
 	})
 }
 

@@ -31,9 +31,9 @@ func (c *client) reportIfActive() {
 }
 
 // reportIfElsewhere is called for a connection that has ended the previous one. ended may be nil.
-func (c *client) reportIfElsewhere(previous fsm.Holder, ended *logpb.Release) {
-	if isSilentTakeoverElsewhere(previous.Address, c.info.Remote, ended) {
-		c.reportProblem(problems.Report{Reason: problems.DuplicateID, User: c.user, Detail: []any{"previous_address", previous.Address}})
+func (who *identity) reportIfElsewhere(previous fsm.Holder, ended *logpb.Release) {
+	if isSilentTakeoverElsewhere(previous.Address, who.info.Remote, ended) {
+		who.reportProblem(problems.Report{Reason: problems.DuplicateID, User: who.user, Detail: []any{"previous_address", previous.Address}})
 	}
 }
 

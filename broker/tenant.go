@@ -58,9 +58,9 @@ func (c *client) enterTenant(cred Credentials) error {
 
 // qualifyRefusedID puts the ID of a client whose login has failed into the tenant of the user that it claims to be. The
 // failure is then reported for that device, and not for the park's of the same ID.
-func (c *client) qualifyRefusedID(claimedUser string) {
-	if c.b.deps.Tenants != nil {
-		c.id = tenancy.ClientID(c.b.deps.TenantOfName(claimedUser), c.id)
+func (who *identity) qualifyRefusedID(claimedUser string) {
+	if who.b.deps.Tenants != nil {
+		who.id = tenancy.ClientID(who.b.deps.TenantOfName(claimedUser), who.id)
 	}
 }
 

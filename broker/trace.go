@@ -264,24 +264,24 @@ func (b *Broker) TraceStep(s Step) {
 }
 
 // traceRefusal adds a refusal, which may be that of the login, to the traces of this client.
-func (c *client) traceRefusal(r *problems.Report) { c.traceClientEvent(StepRefused, r.String) }
+func (who *identity) traceRefusal(r *problems.Report) { who.traceClientEvent(StepRefused, r.String) }
 
 // traceLogin adds to the traces of this client which external authentication backend admitted its user.
-func (c *client) traceLogin() {
-	if c.b.deps.DescribeUser != nil {
-		c.traceClientEvent(StepAdmitted, func() string { return c.b.deps.DescribeUser(c.user) })
+func (who *identity) traceLogin() {
+	if who.b.deps.DescribeUser != nil {
+		who.traceClientEvent(StepAdmitted, func() string { return who.b.deps.DescribeUser(who.user) })
 	}
 }
 
 // traceClientEvent adds a step without a message to this client's unfiltered traces, unless why returns "".
-func (c *client) traceClientEvent(kind StepKind, why func() string) {
-	all := c.b.traces.Load()
+func (who *identity) traceClientEvent(kind StepKind, why func() string) {
+	all := who.b.traces.Load()
 	if all == nil {
 		return
 	}
 	for _, t := range *all {
-		if t.Payload == 0 && t.Client == c.id && t.Filter == "" && why() != "" {
-			t.steps.add(Step{At: time.Now(), Kind: kind, Client: c.id, Why: why()})
+		if t.Payload == 0 && t.Client == who.id && t.Filter == "" && why() != "" {
+			t.steps.add(Step{At: time.Now(), Kind: kind, Client: who.id, Why: why()})
 		}
 	}
 }
@@ -318,24 +318,24 @@ func (b *Broker) tracePayload(m *session.Message) {
 	}
 }
 
-// traceMessage traces a step of a message in c's main send queue, if the message is traced.
-func (c *client) traceMessage(kind StepKind, m *outMessage, why string) {
+// traceMessage traces a step of a message in the client's main send queue, if the message is traced.
+func (who *identity) traceMessage(kind StepKind, m *outMessage, why string) {
 	if m.traced {
-		c.b.TraceStep(Step{Kind: kind, Client: c.id, Publisher: m.m.Publisher, Topic: m.m.Topic, QoS: m.qos, Pos: m.pos, PacketID: m.id, Why: why})
+		who.b.TraceStep(Step{Kind: kind, Client: who.id, Publisher: m.m.Publisher, Topic: m.m.Topic, QoS: m.qos, Pos: m.pos, PacketID: m.id, Why: why})
 	}
 }
 
-// traceQoS0 traces a step of a QoS 0 entry for c. A traced message always has its own entry, with m set.
-func (c *client) traceQoS0(kind StepKind, p *qos0Entry, why string) {
-	if p.m != nil && c.b.isTraced(c.id, p.m.Publisher, p.m.Topic) {
-		c.b.TraceStep(Step{Kind: kind, Client: c.id, Publisher: p.m.Publisher, Topic: p.m.Topic, Why: why})
+// traceQoS0 traces a step of a QoS 0 entry for who. A traced message always has its own entry, with m set.
+func (who *identity) traceQoS0(kind StepKind, p *qos0Entry, why string) {
+	if p.m != nil && who.b.isTraced(who.id, p.m.Publisher, p.m.Topic) {
+		who.b.TraceStep(Step{Kind: kind, Client: who.id, Publisher: p.m.Publisher, Topic: p.m.Topic, Why: why})
 	}
 }
 
-// traceLeftInStore traces that m stays in c's stored queue for now, because the connection is behind.
-func (c *client) traceLeftInStore(pos session.Pos, mg *mergedSubs, m *session.Message) {
-	if c.b.isTraced(c.id, m.Publisher, m.Topic) {
-		c.b.TraceStep(Step{Kind: StepWaits, Client: c.id, Publisher: m.Publisher, Topic: m.Topic, QoS: mg.deliveryQoS(m), Pos: pos, Why: "the connection is behind"})
+// traceLeftInStore traces that m stays in the client's stored queue for now, because the connection is behind.
+func (who *identity) traceLeftInStore(pos session.Pos, mg *mergedSubs, m *session.Message) {
+	if who.b.isTraced(who.id, m.Publisher, m.Topic) {
+		who.b.TraceStep(Step{Kind: StepWaits, Client: who.id, Publisher: m.Publisher, Topic: m.Topic, QoS: mg.deliveryQoS(m), Pos: pos, Why: "the connection is behind"})
 	}
 }
 
@@ -346,13 +346,13 @@ func (b *Broker) traceArrival(m *session.Message) {
 	}
 }
 
-// traceAck traces that c acknowledged a message, or refused it with a reason code of 0x80 or above. It also
+// traceAck traces that the client acknowledged a message, or refused it with a reason code of 0x80 or above. It also
 // observes the acknowledgement latency of a sampled message.
-func (c *client) traceAck(id uint16, f *inflightMessage, reason byte) {
+func (who *identity) traceAck(id uint16, f *inflightMessage, reason byte) {
 	if f.tracking == nil {
 		return
 	}
-	c.b.latency.observe(c.b.latency.ack, f.tracking.sentAt)
+	who.b.latency.observe(who.b.latency.ack, f.tracking.sentAt)
 	m := f.tracking.m
 	if m == nil {
 		return
@@ -361,11 +361,11 @@ func (c *client) traceAck(id uint16, f *inflightMessage, reason byte) {
 	if reason >= 0x80 {
 		why = fmt.Sprintf("refused by its receiver (0x%02X)", reason)
 	}
-	c.b.TraceStep(Step{Kind: StepAcked, Client: c.id, Publisher: m.Publisher, Topic: m.Topic, QoS: f.qos, Pos: f.pos, PacketID: id, Why: why})
+	who.b.TraceStep(Step{Kind: StepAcked, Client: who.id, Publisher: m.Publisher, Topic: m.Topic, QoS: f.qos, Pos: f.pos, PacketID: id, Why: why})
 }
 
-// traceCommitResult traces whether a message that c published was committed to the Raft log or dropped.
-func (c *client) traceCommitResult(topic string, qos byte, r fsm.Result) {
+// traceCommitResult traces whether a message that the client published was committed to the Raft log or dropped.
+func (who *identity) traceCommitResult(topic string, qos byte, r fsm.Result) {
 	kind, why := StepCommitted, ""
 	switch {
 	case errors.Is(r.Err, fsm.ErrNotProposed):
@@ -381,13 +381,13 @@ func (c *client) traceCommitResult(topic string, qos byte, r fsm.Result) {
 	case !r.Matched:
 		why = "nobody waits for it in the log"
 	}
-	c.b.TraceStep(Step{Kind: kind, Client: c.id, Publisher: c.id, Topic: topic, QoS: qos, Pos: r.Pos, Why: why})
+	who.b.TraceStep(Step{Kind: kind, Client: who.id, Publisher: who.id, Topic: topic, QoS: qos, Pos: r.Pos, Why: why})
 }
 
-// tracePublish traces a step of a PUBLISH from c, and reports whether any trace follows that message.
-func (c *client) tracePublish(kind StepKind, topic string, p *codec.PublishPacket, why string) (traced bool) {
-	if traced = c.b.isTraced(c.id, c.id, topic); traced {
-		c.b.TraceStep(Step{Kind: kind, Client: c.id, Publisher: c.id, Topic: topic, QoS: p.QoS, PacketID: p.PacketID, Why: why})
+// tracePublish traces a step of a PUBLISH from the client, and reports whether any trace follows that message.
+func (who *identity) tracePublish(kind StepKind, topic string, p *codec.PublishPacket, why string) (traced bool) {
+	if traced = who.b.isTraced(who.id, who.id, topic); traced {
+		who.b.TraceStep(Step{Kind: kind, Client: who.id, Publisher: who.id, Topic: topic, QoS: p.QoS, PacketID: p.PacketID, Why: why})
 	}
 	return traced
 }
