@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/mqtt/session"
-	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
 
@@ -56,6 +55,8 @@ type identity struct {
 // comment says otherwise. A tick is a value of Broker.tick.
 type client struct {
 	identity
+	encoder
+
 	cfg  *Config // as of the time of connecting, because CONNACK announced its limits
 	conn net.Conn
 	done chan struct{} // closed when the connection has been cleaned up
@@ -63,13 +64,10 @@ type client struct {
 	unwatchCtx   func() bool
 	unregistered bool // it may no longer be scheduled; under sweepSchedule.mu
 
-	version      byte
-	maxPacketOut int // the client's Maximum Packet Size; 0 means no limit
 	window       int // outgoing QoS 1 and 2 messages allowed in flight; InProcessClient.SetWindow changes it under mu
 	maxPacketIn  int // our Maximum Packet Size, as sent in CONNACK
 	receiveMax   int // our Receive Maximum, as sent in CONNACK
-	maxAliases   int // topic aliases that we may use towards the client
-	maxAliasesIn int // and that the client may use
+	maxAliasesIn int // topic aliases that the client may use
 	// epoch is the Raft log position of the claim by which this connection acquired its session.
 	epoch     uint64
 	subsInLog bool // all subscriptions are stored in the Raft log
@@ -83,13 +81,9 @@ type client struct {
 	counted      bool          // included in account.conns; under userAccounts.mu
 	limiter      rateLimiter   // used by the reader
 
-	// These are nil for a client of the park.
-	tenant    *tenantClient
-	namespace *tenancy.Namespace
-
-	inProcess   *InProcessClient            // nil unless the client is a connector
-	hasAlready  func(*session.Message) bool // from Deps.Bridge; usually nil
-	ownEncoding bool                        // cannot share encoded packets with other clients
+	tenant     *tenantClient               // nil for a client of the park
+	inProcess  *InProcessClient            // nil unless the client is a connector
+	hasAlready func(*session.Message) bool // from Deps.Bridge; usually nil
 
 	in readerState // used by the reader
 

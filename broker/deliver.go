@@ -11,22 +11,22 @@ import (
 // packetCache holds the PUBLISH packets of one message, so that each variant is encoded once for all receivers.
 type packetCache struct {
 	m      *session.Message
-	frames [encodingCount][3][2][]byte // by client.encoding, QoS and retain flag
+	frames [encodingCount][3][2][]byte // by encoder.encoding, QoS and retain flag
 	// oneReceiver is set if only one client gets the message, so that no packet is worth sharing.
 	oneReceiver bool
 	slab        *packetSlab // where packets are allocated; nil allocates each separately
 }
 
 // frame returns the shared PUBLISH packet of a variant, with 1 as a placeholder for the packet ID.
-func (e *packetCache) frame(c *client, qos byte, retain bool) []byte {
+func (e *packetCache) frame(to *encoder, qos byte, retain bool) []byte {
 	r := 0
 	if retain {
 		r = 1
 	}
-	f := &e.frames[c.encoding()][qos][r]
+	f := &e.frames[to.encoding()][qos][r]
 	if *f == nil {
 		o := codec.PublishOptions{QoS: qos, Retain: retain, PacketID: 1}
-		*f = e.slab.encode(c, e.m, o)
+		*f = e.slab.encode(to, e.m, o)
 	}
 	return *f
 }
@@ -239,12 +239,6 @@ func (c *client) checkDeliverable(m *session.Message, qos byte, mg *mergedSubs) 
 	return true
 }
 
-// canSharePacket reports whether the client can be sent the same encoded packet as other receivers of m.
-// A large message has no such packet, because its payload is written without a copy.
-func (c *client) canSharePacket(m *session.Message, ids []uint32) bool {
-	return len(m.Payload) <= bufSize && (c.version < 5 || (len(ids) == 0 && !c.ownEncoding && m.ExpiresAt == 0))
-}
-
 // newQoS0Entry builds the send queue entry for m at QoS 0, already encoded if possible. The caller holds mu.
 func (c *client) newQoS0Entry(m *session.Message, mg *mergedSubs, enc *packetCache) qos0Entry {
 	retain := m.Retain && mg.keepRetain
@@ -253,7 +247,7 @@ func (c *client) newQoS0Entry(m *session.Message, mg *mergedSubs, enc *packetCac
 			buf := c.out.privateBuffer(len(m.Topic) + len(m.Payload) + len(m.Properties) + 16)
 			return qos0Entry{frames: c.encodePublish(buf, m, codec.PublishOptions{Retain: retain}), n: 1, private: true}
 		}
-		return qos0Entry{frames: enc.frame(c, 0, retain), n: 1}
+		return qos0Entry{frames: enc.frame(&c.encoder, 0, retain), n: 1}
 	}
 	return qos0Entry{m: m, n: 1, ids: mg.subIDs(), retain: retain}
 }
@@ -264,7 +258,7 @@ func (c *client) newOutMessage(mg *mergedSubs, enc *packetCache) outMessage {
 	msg := outMessage{m: m, qos: mg.deliveryQoS(m), retain: m.Retain && mg.keepRetain, ids: mg.subIDs(), shared: mg.shared}
 	// A shared packet would be one more copy of a large payload, and is no faster to write.
 	if !enc.oneReceiver && len(m.Payload) < fsm.LargePayload && c.canSharePacket(m, mg.subIDs()) {
-		msg.frame = enc.frame(c, msg.qos, msg.retain)
+		msg.frame = enc.frame(&c.encoder, msg.qos, msg.retain)
 	}
 	return msg
 }

@@ -233,7 +233,7 @@ func (b *Broker) fanOutRun(bt *qos0Batch, r *topicRun, arenas *frameArenas, targ
 			if *arena == nil {
 				*arena = make([]byte, 0, arenas.left)
 			}
-			*arena = f.encode(*arena, c, bt.msgs[r.from:r.to])
+			*arena = f.encode(*arena, &c.encoder, bt.msgs[r.from:r.to])
 		}
 		if c.maxPacketOut != 0 && f.largest > c.maxPacketOut {
 			bt.copyPayloads(copied)
@@ -245,11 +245,11 @@ func (b *Broker) fanOutRun(bt *qos0Batch, r *topicRun, arenas *frameArenas, targ
 }
 
 // encode appends the PUBLISH packets of msgs to arena, points f at them, and returns the extended arena.
-func (f *encodedRun) encode(arena []byte, c *client, msgs []session.Message) []byte {
+func (f *encodedRun) encode(arena []byte, to *encoder, msgs []session.Message) []byte {
 	from := len(arena)
 	for i := range msgs {
 		at := len(arena)
-		arena = c.encodePublish(arena, &msgs[i], codec.PublishOptions{})
+		arena = to.encodePublish(arena, &msgs[i], codec.PublishOptions{})
 		f.largest = max(f.largest, len(arena)-at)
 	}
 	f.bytes = arena[from:] // The capacity is kept, so that tryExtend can merge the next run.

@@ -11,7 +11,7 @@ import (
 // entry in the QoS 0 queue of each of their many receivers (qos0Entry.tryExtend).
 type packetSlab struct {
 	mu   sync.Mutex
-	free [encodingCount][]byte // the unused capacity after the last packet, by client.encoding
+	free [encodingCount][]byte // the unused capacity after the last packet, by encoder.encoding
 }
 
 const (
@@ -19,18 +19,18 @@ const (
 	minSlabClients = 16
 )
 
-// encode returns m's PUBLISH packet for c from a slab, or from a separate allocation if s is nil or m is large.
-func (s *packetSlab) encode(c *client, m *session.Message, o codec.PublishOptions) []byte {
+// encode returns m's PUBLISH packet from a slab, or from a separate allocation if s is nil or m is large.
+func (s *packetSlab) encode(to *encoder, m *session.Message, o codec.PublishOptions) []byte {
 	if s == nil || m.Size() > slabBytes/4 {
-		return c.encodePublish(nil, m, o)
+		return to.encodePublish(nil, m, o)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	v := c.encoding()
-	if cap(s.free[v]) < codec.PublishSize(c.version, m, o) { // A tenant's packet is never larger.
+	v := to.encoding()
+	if cap(s.free[v]) < codec.PublishSize(to.version, m, o) { // A tenant's packet is never larger.
 		s.free[v] = make([]byte, 0, slabBytes)
 	}
-	frame := c.encodePublish(s.free[v], m, o)
+	frame := to.encodePublish(s.free[v], m, o)
 	s.free[v] = frame[len(frame):]
 	return frame
 }

@@ -15,7 +15,7 @@ func TestStripJoinsNeighbours(t *testing.T) {
 	var want, got []byte
 	for i := range 200 {
 		m := &session.Message{Topic: "t", Payload: bytes.Repeat([]byte{byte(i)}, i)}
-		p := qos0Entry{frames: s.encode(&client{version: 4}, m, codec.PublishOptions{}), n: 1}
+		p := qos0Entry{frames: s.encode(&encoder{version: 4}, m, codec.PublishOptions{}), n: 1}
 		if i%10 == 0 {
 			continue
 		}

@@ -29,7 +29,7 @@ func (c *client) handlePublish(frame []byte) error {
 		}
 		c.flushCompletedIDs()
 	}
-	fits := c.tenant == nil || c.translatePublish(&p)
+	fits := c.tenant == nil || c.tenant.translatePublish(c.namespace, &p, len(c.in.batch.msgs) == 0)
 	t, err := c.resolveTopic(&p)
 	if err != nil {
 		return err

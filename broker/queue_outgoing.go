@@ -8,7 +8,6 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
-	"github.com/mqcluster/mqcluster/mqtt/playback"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
@@ -99,7 +98,6 @@ type outgoing struct {
 	qos2States     []*logpb.Out             // later outbound QoS 2 states that are still to be submitted
 	pubrels        []uint16                 // packet IDs whose PUBREL waits for the commit of qos2States
 	loggedRetained map[session.Pos]struct{} // retained messages whose QoS 2 state is in the Raft log
-	aliases        map[string]uint16
 
 	acks    fifo[pendingAck]
 	ackBase uint64 // sequence number of the first in acks
@@ -428,43 +426,4 @@ func (c *client) setRemainingExpiry(m *session.Message, o *codec.PublishOptions)
 	}
 	left := max(m.ExpiresAt-c.b.clock.millis(), 1)
 	o.Expiry, o.HasExpiry = uint32((left+999)/1000), true
-}
-
-// setTopicAlias sets a topic alias in o. The first topics of a connection get one, and none is reassigned.
-func (c *client) setTopicAlias(topic string, o *codec.PublishOptions) {
-	if c.maxAliases == 0 || len(topic) > maxAliasBytes || playback.HasHistoryPrefix(topic) { // $history topics never repeat.
-		return
-	}
-	out := &c.out
-	if n, ok := out.aliases[topic]; ok {
-		o.Alias, o.OmitTopic = n, true
-		return
-	}
-	if len(out.aliases) >= c.maxAliases {
-		return
-	}
-	if out.aliases == nil {
-		out.aliases = map[string]uint16{}
-	}
-	n := uint16(len(out.aliases) + 1)
-	out.aliases[topic] = n
-	o.Alias = n
-}
-
-// fitsMaxPacket reports whether m's PUBLISH packet is within the client's Maximum Packet Size.
-func (c *client) fitsMaxPacket(m *session.Message, qos byte, ids []uint32) bool {
-	if c.maxPacketOut == 0 {
-		return true
-	}
-	if m.Size()+16+len(ids)*5 <= c.maxPacketOut {
-		return true
-	}
-	o := codec.PublishOptions{QoS: qos, PacketID: 1, SubscriptionIDs: ids}
-	if c.version == 5 && m.ExpiresAt != 0 {
-		o.HasExpiry, o.Expiry = true, 1
-	}
-	if c.maxAliases > 0 {
-		o.Alias = 1 // This may be the packet that carries both the topic and its alias.
-	}
-	return c.publishSize(m, o) <= c.maxPacketOut
 }

@@ -88,36 +88,35 @@ func (c *client) sentID() string {
 }
 
 // shortName returns a stored topic or filter as the client knows it.
-func (c *client) shortName(stored string) string {
-	short, _ := c.namespace.Short(stored)
+func (e *encoder) shortName(stored string) string {
+	short, _ := e.namespace.Short(stored)
 	return short
 }
 
 // translatePublish changes the topic and the response topic of p to stored names. It fails if one of them is too long.
-func (c *client) translatePublish(p *codec.PublishPacket) (ok bool) {
-	t := c.tenant
-	t.topic = c.namespace.AppendPublishTopic(t.topic[:0], p.Topic)
+func (t *tenantClient) translatePublish(ns *tenancy.Namespace, p *codec.PublishPacket, isBatchEmpty bool) (ok bool) {
+	t.topic = ns.AppendPublishTopic(t.topic[:0], p.Topic)
 	if p.Topic, ok = t.topic, true; len(p.Properties) > 0 {
-		if len(c.in.batch.msgs) == 0 {
+		if isBatchEmpty {
 			t.props = t.props[:0]
 		}
 		from := len(t.props)
-		t.props, ok = c.namespace.AppendProperties(t.props, p.Properties)
+		t.props, ok = ns.AppendProperties(t.props, p.Properties)
 		p.Properties = t.props[from:]
 	}
 	return ok
 }
 
 // translateWill is translatePublish for a will, which may be nil.
-func (c *client) translateWill(w *session.Will) error {
-	if w == nil || c.tenant == nil {
+func (e *encoder) translateWill(w *session.Will) error {
+	if w == nil || e.namespace == nil {
 		return nil
 	}
-	props, ok := c.namespace.AppendProperties(nil, w.Message.Properties)
+	props, ok := e.namespace.AppendProperties(nil, w.Message.Properties)
 	if !ok {
 		return &refusal{codec.ReasonTopicNameInvalid, "the response topic of the last will is too long"}
 	}
-	w.Message.Topic, w.Message.Properties = c.namespace.Topic(w.Message.Topic), props
+	w.Message.Topic, w.Message.Properties = e.namespace.Topic(w.Message.Topic), props
 	return nil
 }
 
@@ -133,38 +132,4 @@ func (c *client) lacksRetainedRoom(topic string, p *codec.PublishPacket) bool {
 		}
 	}
 	return c.b.deps.RetainedFull() && !c.b.hasRetained(topic)
-}
-
-// encodingCount is how many encodings of a message its receivers can share: before MQTT 5 and with it, each for the park
-// and for a tenant. Only a broadcast reaches several tenants, and is the same for all.
-const encodingCount = 4
-
-// encoding returns which of them the client needs.
-func (c *client) encoding() (index int) {
-	if c.version == 5 {
-		index = 1
-	}
-	if c.tenant != nil {
-		index += 2
-	}
-	return index
-}
-
-// encodePublish appends m to dst as a PUBLISH in the client's encoding.
-func (c *client) encodePublish(dst []byte, m *session.Message, o codec.PublishOptions) []byte {
-	if c.tenant == nil {
-		return codec.AppendPublish(dst, c.version, m, o)
-	}
-	var buf [256]byte
-	topic, props := c.namespace.ShortMessage(m, buf[:0])
-	return codec.AppendPublish(dst, c.version, &session.Message{Topic: topic, Payload: m.Payload, Properties: props}, o)
-}
-
-// publishSize returns how many bytes encodePublish appends.
-func (c *client) publishSize(m *session.Message, o codec.PublishOptions) int {
-	if c.tenant == nil {
-		return codec.PublishSize(c.version, m, o)
-	}
-	topic, props := c.namespace.ShortMessage(m, nil)
-	return codec.PublishSize(c.version, &session.Message{Topic: topic, Payload: m.Payload, Properties: props}, o)
 }
