@@ -251,7 +251,7 @@ func (b *Broker) Close() error {
 	}
 	deadline := time.AfterFunc(closeTimeout, func() {
 		for _, c := range all {
-			c.closeSocket()
+			c.sock.close()
 		}
 	})
 	defer deadline.Stop()

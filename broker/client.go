@@ -58,7 +58,7 @@ type client struct {
 	encoder
 
 	cfg  *Config // as of the time of connecting, because CONNACK announced its limits
-	conn net.Conn
+	sock socket
 	done chan struct{} // closed when the connection has been cleaned up
 	// unwatchCtx cancels the disconnect that the end of Serve's context would cause.
 	unwatchCtx   func() bool
@@ -121,7 +121,6 @@ type client struct {
 	perms            atomic.Pointer[cachedPermissions]
 	groupPerms       atomic.Pointer[cachedPermissions] // what its groups were checked against; nil without any
 	accessEnded      atomic.Pointer[KickReason]        // why its login is no longer valid; nil while it is
-	closeOnce        sync.Once
 
 	suspended []string // the shared subscriptions that the ACL rules denied when the session was resumed
 
@@ -175,7 +174,7 @@ func (who *identity) credentials() Credentials {
 
 func newClient(b *Broker, conn net.Conn, info ConnInfo) *client {
 	cfg := b.Config()
-	c := &client{identity: identity{b: b, info: info}, cfg: cfg, conn: conn, done: make(chan struct{}), maxPacketIn: cfg.MaxPacketSize, receiveMax: cfg.ReceiveMaximum}
+	c := &client{identity: identity{b: b, info: info}, cfg: cfg, sock: socket{conn: conn}, done: make(chan struct{}), maxPacketIn: cfg.MaxPacketSize, receiveMax: cfg.ReceiveMaximum}
 	c.cond.L = &c.mu
 	c.lastRead.Store(b.tick.Load())
 	c.openedAt = time.Since(b.start)

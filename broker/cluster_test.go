@@ -334,7 +334,7 @@ func (c *cluster) crash(n *node) {
 	n.dead.Store(true)
 	n.ln.Close()
 	for _, cl := range n.broker.connectedClients() {
-		cl.closeSocket()
+		cl.sock.close()
 	}
 	c.do(func() {
 		c.apply(&logpb.Entry{Command: &logpb.Entry_NodeDown{NodeDown: &logpb.NodeDown{Node: n.id, Incarnation: n.inc}}})

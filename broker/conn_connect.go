@@ -277,7 +277,7 @@ func (c *client) checkWill(w *session.Will) error {
 
 // sendConnack clears the handshake deadline and queues the CONNACK that accepts the client.
 func (c *client) sendConnack(connack *packets.Packet) error {
-	if err := c.conn.SetReadDeadline(time.Time{}); err != nil {
+	if err := c.sock.conn.SetReadDeadline(time.Time{}); err != nil {
 		return err
 	}
 	ack, err := codec.AppendPacket(nil, connack)

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"errors"
-	"net"
 	"slices"
 
 	"github.com/mochi-mqtt/server/v2/packets"
@@ -148,25 +147,6 @@ func (c *client) addSessionProgress(rel *logpb.Release) {
 	}
 }
 
-// closeSocket closes the connection without sending queued output. It may block, as closing TLS can. Here and
-// below, an error from Close only means that the socket is already closed.
-func (c *client) closeSocket() { c.closeOnce.Do(func() { _ = c.conn.Close() }) }
-
-// closeRawSocket is like closeSocket, but skips the TLS close_notify, for a client that no longer reads. A
-// WebSocket is closed normally, because its client may be waiting for the close frame.
-func (c *client) closeRawSocket() {
-	c.closeOnce.Do(func() {
-		if t, ok := c.conn.(interface {
-			NetConn() net.Conn
-			CloseWrite() error
-		}); ok {
-			_ = t.NetConn().Close()
-			return
-		}
-		_ = c.conn.Close()
-	})
-}
-
 // recordViolation counts and logs a protocol violation, and reports the client's address to Deps.OnViolation.
 func (c *client) recordViolation(reason byte, text string) {
 	switch reason {
@@ -281,12 +261,12 @@ func (c *client) closeAndWait() {
 	c.wakeWriterToClose()
 	c.mu.Unlock()
 	if c.in.peerClosed {
-		c.closeRawSocket()
+		c.sock.closeRaw()
 	}
 	c.wg.Wait()
 	o.pinned.release()   // closing is set, so nothing changes the field
 	c.releasePooledBuf() // or the sweeper's interruptRead would end the lingering early
-	c.linger()
+	c.sock.linger(c.b.lingerLimiter)
 	c.mu.Lock()
 	o.closed = true
 	c.freeReceipts()

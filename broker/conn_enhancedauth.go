@@ -59,7 +59,7 @@ func (c *client) sendChallenge(data []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := c.conn.Write(b); err != nil {
+	if _, err := c.sock.conn.Write(b); err != nil {
 		return nil, err
 	}
 	frame, err := c.readHandshakePacket()

@@ -106,24 +106,11 @@ func (c *client) releasePooledBuf() {
 // once sent a large SUBSCRIBE would hold 64 MB.
 const pooledBufTimeout = 2 * time.Second
 
-// canInterruptRead reports whether a deadline can interrupt the reader. A deadline would close a WebSocket.
-func (c *client) canInterruptRead() bool {
-	_, ok := c.conn.(interface{ CloseWrite() error })
-	return ok
-}
-
-// interruptRead wakes a reader that waits for input, so that it returns its pooled buffer. It does not block.
-func (c *client) interruptRead() {
-	if c.canInterruptRead() {
-		_ = c.conn.SetReadDeadline(time.Unix(1, 0))
-	}
-}
-
 // shrinkIdleReadBuf clears the deadline that interruptRead set, and returns the pooled buffer unless it holds
 // much of a packet. It returns errDone if the connection is closing.
 func (c *client) shrinkIdleReadBuf() error {
 	in := &c.in
-	if err := c.conn.SetReadDeadline(time.Time{}); err != nil {
+	if err := c.sock.conn.SetReadDeadline(time.Time{}); err != nil {
 		return err
 	}
 	c.mu.Lock()

@@ -85,7 +85,7 @@ func (b *Broker) addConn(ctx context.Context, c *client) bool {
 func (c *client) handshake() (ok bool) {
 	defer c.recoverPanic()
 	c.in.buf = c.in.small[:]
-	_ = c.conn.SetReadDeadline(time.Now().Add(c.cfg.ConnectTimeout))
+	_ = c.sock.conn.SetReadDeadline(time.Now().Add(c.cfg.ConnectTimeout))
 	err := c.handleConnect()
 	if e, broke := errors.AsType[*codec.Error](err); broke {
 		c.recordViolation(e.Reason, e.Text)
@@ -171,7 +171,7 @@ func (c *client) readMore() error {
 		c.setFinalReadDeadline()
 	}
 	c.flow.partial.Store(in.w > in.r)
-	n, err := c.conn.Read(in.buf[in.w:])
+	n, err := c.sock.conn.Read(in.buf[in.w:])
 	if n == 0 && errors.Is(err, os.ErrDeadlineExceeded) {
 		if in.drained {
 			c.disconnectTakenOver()
@@ -180,7 +180,7 @@ func (c *client) readMore() error {
 		if c.takeoverPending.Load() {
 			return nil
 		}
-		if c.accepted.Load() && c.canInterruptRead() { // after CONNACK, a deadline only interrupts the read
+		if c.accepted.Load() && c.sock.canInterruptRead() { // after CONNACK, a deadline only interrupts the read
 			return c.shrinkIdleReadBuf()
 		}
 	}
@@ -302,7 +302,7 @@ var pingresp = codec.AppendPingresp(nil)
 func (c *client) tryWritePingresp() bool {
 	c.mu.Lock()
 	o := &c.out
-	if o.writing || !o.open || o.closing || o.closed || len(o.control) > 0 || !isSendBufferEmpty(c.conn) {
+	if o.writing || !o.open || o.closing || o.closed || len(o.control) > 0 || !isSendBufferEmpty(c.sock.conn) {
 		c.mu.Unlock()
 		return false
 	}

@@ -33,7 +33,7 @@ func awaitIdle(t *testing.T, c *client) {
 	until(t, func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		return !c.out.writing && isSendBufferEmpty(c.conn)
+		return !c.out.writing && isSendBufferEmpty(c.sock.conn)
 	}, "the connection is not idle")
 }
 
@@ -74,7 +74,7 @@ func TestPingOfAClientThatDoesNotRead(t *testing.T) {
 	n.wrap.Store(&wrap)
 	d := newDevice(t, n, "device", 0)
 	awaitIdle(t, d.server)
-	socket := underlyingConn(d.server.conn)
+	socket := underlyingConn(d.server.sock.conn)
 	until(t, func() bool {
 		require.NoError(t, socket.SetWriteDeadline(time.Now().Add(10*time.Millisecond)))
 		_, err := socket.Write(make([]byte, 1<<20))

@@ -52,7 +52,7 @@ const (
 // device first.
 func (c *client) extendTCPTimeout() {
 	if d := time.Duration(c.keepAlive); d > defaultTCPTimeout {
-		setUserTimeout(c.conn, d)
+		setUserTimeout(c.sock.conn, d)
 	}
 }
 
@@ -124,7 +124,7 @@ func (c *client) pollWriteProgress(now, keepAlive int64) {
 		return
 	}
 	f.polledAt.Store(now)
-	s, known := tcpStateOf(c.conn)
+	s, known := tcpStateOf(c.sock.conn)
 	if before := f.acked.Load(); known && before != 0 && s.acked >= before {
 		f.movedAt.Store(now)
 	}
@@ -166,7 +166,7 @@ func (c *client) refreshLastRead(now int64) {
 	if !c.flow.partial.Load() || now-last <= int64(sweepInterval) {
 		return
 	}
-	if s, known := tcpStateOf(c.conn); known {
+	if s, known := tcpStateOf(c.sock.conn); known {
 		c.lastRead.CompareAndSwap(last, max(last, now-int64(s.idle)))
 	}
 }

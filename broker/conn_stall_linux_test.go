@@ -95,7 +95,7 @@ func TestSleeperOutlastsStallTimeout(t *testing.T) {
 	t.Parallel()
 	n, d := flooded(t, 1200)
 	var ms int
-	withSocket(d.server.conn, func(fd int) { ms, _ = unix.GetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT) })
+	withSocket(d.server.sock.conn, func(fd int) { ms, _ = unix.GetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT) })
 	if ms != 1800_000 {
 		t.Errorf("the kernel gives up after %d ms", ms)
 	}

@@ -143,7 +143,7 @@ func (c *client) sweepAt(now int64) {
 		return
 	}
 	if c.hasPooledBuf.Load() && now-c.lastRead.Load() > int64(pooledBufTimeout) && !c.readerBlocked.Load() {
-		c.interruptRead()
+		c.sock.interruptRead()
 	}
 	c.disconnectIfAccessEnded()
 	c.enforceGroupRules()
@@ -160,7 +160,7 @@ func (c *client) nextSweep() int64 {
 	}
 	next := c.nextAliveCheck()
 	next = min(next, cmp.Or(c.skipCheckAt.Load(), noSweep), cmp.Or(c.stallCheckAt.Load(), noSweep))
-	if c.hasPooledBuf.Load() && c.canInterruptRead() {
+	if c.hasPooledBuf.Load() && c.sock.canInterruptRead() {
 		next = min(next, c.lastRead.Load()+int64(pooledBufTimeout))
 	}
 	return next
@@ -173,6 +173,6 @@ func (c *client) closeSocketAsync() {
 	defer c.mu.Unlock()
 	if !c.out.closed && !c.out.aborted {
 		c.out.aborted, c.out.writeFailed = true, false
-		c.b.wg.Go(c.closeSocket)
+		c.b.wg.Go(c.sock.close)
 	}
 }

@@ -25,10 +25,10 @@ func TestNextSweep(t *testing.T) {
 		"pooled buffer":  {func(c *client) { c.hasPooledBuf.Store(true) }, lastRead + int64(pooledBufTimeout)},
 		"closing":        {func(c *client) { c.closeDeadline.Store(7) }, 7},
 		"pooled buffer that cannot be taken back": {
-			func(c *client) { c.hasPooledBuf.Store(true); c.conn = struct{ net.Conn }{} }, lastRead + keepAlive,
+			func(c *client) { c.hasPooledBuf.Store(true); c.sock.conn = struct{ net.Conn }{} }, lastRead + keepAlive,
 		},
 	} {
-		c := &client{cfg: &Config{StallTimeout: stall}, conn: new(net.TCPConn), keepAlive: keepAlive}
+		c := &client{cfg: &Config{StallTimeout: stall}, sock: socket{conn: new(net.TCPConn)}, keepAlive: keepAlive}
 		c.accepted.Store(true)
 		c.lastRead.Store(lastRead)
 		c.flow.polledAt.Store(lastRead)

@@ -76,7 +76,7 @@ func (c *client) writeLoop() {
 			c.catchUp()
 		}
 		if w.close {
-			c.closeWrite()
+			c.sock.closeWrite()
 			break
 		}
 	}
@@ -141,7 +141,7 @@ func (c *client) writeSocket(b []byte) bool {
 
 // writeUnwatched is writeSocket without a visit of the sweeper, which a write does not need if it cannot block.
 func (c *client) writeUnwatched(b []byte) bool {
-	n, err := c.conn.Write(b)
+	n, err := c.sock.conn.Write(b)
 	c.flow.written.Add(int64(n))
 	c.flow.writeSince.Store(0)
 	c.b.n.bytesOut.Add(int64(n))
@@ -165,54 +165,10 @@ func (c *client) writeUnwatched(b []byte) bool {
 	c.cond.Broadcast()
 	c.mu.Unlock()
 	if !broken {
-		c.closeSocket()
+		c.sock.close()
 	}
 	return false
 }
-
-// closeWrite half-closes the socket after the last write and interrupts the reader. linger closes it fully,
-// because closing a socket while the client still sends would discard the data that it has not read.
-func (c *client) closeWrite() {
-	cw, ok := c.conn.(interface{ CloseWrite() error })
-	if !ok || cw.CloseWrite() != nil || c.conn.SetReadDeadline(time.Unix(1, 0)) != nil {
-		c.closeSocket()
-	}
-}
-
-// linger discards what the client still sends, and then closes the socket. It waits until the client closes
-// its side or is silent for lingerTimeout, and for closeTimeout at most. The client may have much to read and
-// acknowledge before it reaches the DISCONNECT, and closing at once would discard that data.
-func (c *client) linger() {
-	defer c.closeSocket()
-	if !c.canInterruptRead() {
-		return
-	}
-	buf := make([]byte, 512)
-	for read, end := 0, time.Now().Add(closeTimeout); time.Now().Before(end); {
-		if c.conn.SetReadDeadline(time.Now().Add(lingerTimeout)) != nil {
-			return
-		}
-		n, err := c.conn.Read(buf)
-		if err != nil {
-			return
-		}
-		// Without a rate limit, hundreds of clients that keep sending would occupy all cores.
-		if read += n; read >= maxOwnBufSize {
-			now := time.Now()
-			time.Sleep(min(c.b.lingerLimiter.ReserveN(now, read).DelayFrom(now), end.Sub(now)))
-			read, buf = 0, slices.Grow(buf[:0], lingerReadBytes)[:lingerReadBytes]
-		}
-	}
-}
-
-// lingerTimeout is how long linger waits for more data from a client before it closes the socket.
-const lingerTimeout = 500 * time.Millisecond
-
-// Lingering connections discard up to lingerReadBytes per read, and lingerRate bytes a second in total.
-const (
-	lingerReadBytes = 16 << 10
-	lingerRate      = 64 << 20
-)
 
 // fillBuffer fills b to about bufSize with control packets and then sendable messages. The caller holds mu.
 func (c *client) fillBuffer(b []byte) []byte {
@@ -462,5 +418,5 @@ func (c *client) recoverPanic() {
 	c.b.m.panics.Inc()
 	c.b.deps.Problems.Record(problems.Report{Reason: problems.Panic, Client: c.id, IsLogged: true})
 	c.b.log.Error("a connection panicked and was closed", "client", c.id, "err", r, "stack", string(debug.Stack()))
-	c.closeSocket()
+	c.sock.close()
 }

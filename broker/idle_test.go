@@ -46,7 +46,7 @@ func testLateNudgeEndsNoConnection(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
 	p := connect(t, n, 5, "p").subscribe(sub("a", 0))
 	for range 3 {
-		require.NoError(t, n.broker.findClient("p").conn.SetReadDeadline(time.Unix(1, 0)))
+		require.NoError(t, n.broker.findClient("p").sock.conn.SetReadDeadline(time.Unix(1, 0)))
 		p.write(p.frame("a", "still here", codec.PublishOptions{}))
 		p.wantMessages("a", "still here")
 	}

@@ -32,7 +32,7 @@ func TestLinger(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				server, peer := net.Pipe()
-				c := &client{conn: halfCloser{server}}
+				c := &socket{conn: halfCloser{server}}
 				var wg sync.WaitGroup
 				wg.Go(func() {
 					for range tt.writes {
@@ -46,7 +46,7 @@ func TestLinger(t *testing.T) {
 					}
 				})
 				start := time.Now()
-				c.linger()
+				c.linger(nil)
 				if took := time.Since(start); took < tt.least || took > tt.most {
 					t.Errorf("lingered for %v, want %v to %v", took, tt.least, tt.most)
 				}

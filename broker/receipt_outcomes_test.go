@@ -359,12 +359,12 @@ func testAcknowledgementsCountAfterAFailedWrite(t *testing.T) {
 	id := p.skipTo(packets.Publish).PacketID
 
 	cl := n.broker.findClient("valve")
-	require.NoError(t, cl.conn.SetWriteDeadline(time.Unix(1, 0)))
+	require.NoError(t, cl.sock.conn.SetWriteDeadline(time.Unix(1, 0)))
 	p.write([]byte{0xC0, 0})
 	if synctest.Wait(); !cl.out.writeFailed {
 		t.Fatal("the write did not fail")
 	}
-	cl.interruptRead()
+	cl.sock.interruptRead()
 	p.ack(codec.TypePubcomp, released, 0)
 	p.ack(codec.TypePuback, id, 0)
 	p.disconnect()

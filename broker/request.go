@@ -114,17 +114,17 @@ func (c *client) watchRequest(m *session.Message) {
 	if m.Deadline == 0 {
 		return
 	}
-	earlier, known := bytesWrittenTo(c.conn) // Their acknowledgement may come later, and says nothing about m.
+	earlier, known := bytesWrittenTo(c.sock.conn) // Their acknowledgement may come later, and says nothing about m.
 	if !known {
 		return
 	}
 	time.AfterFunc(time.Until(time.UnixMilli(m.Deadline)), func() {
-		if now, known := tcpStateOf(c.conn); known && now.acked <= earlier && now.unanswered {
+		if now, known := tcpStateOf(c.sock.conn); known && now.acked <= earlier && now.unanswered {
 			c.disconnect(closeInfo{
 				reason: codec.ReasonUnspecifiedError, will: true, cause: fsm.ReasonStalled,
 				detail: "its link was down until the deadline of a request, which must not arrive later",
 			})
-			resetSocket(c.conn)
+			resetSocket(c.sock.conn)
 		}
 	})
 }

@@ -24,7 +24,7 @@ func (c *client) claimSession(p *packets.Packet, w *session.Will, turn claimTurn
 		Protocol: uint32(c.version), Will: willRecord(w), Address: c.info.Remote.String(), Window: uint32(c.window),
 		KeepAlive: uint32(p.Connect.Keepalive),
 	}
-	if local, ok := c.conn.LocalAddr().(*net.TCPAddr); ok {
+	if local, ok := c.sock.conn.LocalAddr().(*net.TCPAddr); ok {
 		cl.Port = uint32(local.AddrPort().Port())
 	}
 	if b, ok := c.permissions().Rights.(Bearer); ok {
@@ -102,7 +102,7 @@ var errWaitedTooLong = &refusal{codec.ReasonServerBusy, "the client has waited t
 // process, or in the kernel's backlog. Some clients send their messages and close at once. Those are served, unless
 // they have to wait as long.
 func (c *client) hasHungUp(waited time.Duration) bool {
-	socket, _ := tcpStateOf(c.conn)
+	socket, _ := tcpStateOf(c.sock.conn)
 	c.in.peerClosed = socket.peerClosed && max(waited, socket.idle) > staleClaimTimeout
 	return c.in.peerClosed
 }
@@ -115,8 +115,8 @@ func (c *client) isAbandonedTakeover(received time.Time) bool {
 	if c.b.deps.Log.Holder(c.id).Node == "" {
 		return false
 	}
-	socket, _ := tcpStateOf(c.conn)
-	sentOnlyConnect := underlyingConn(c.conn) == c.conn && c.in.r == c.in.w && !socket.unread
+	socket, _ := tcpStateOf(c.sock.conn)
+	sentOnlyConnect := underlyingConn(c.sock.conn) == c.sock.conn && c.in.r == c.in.w && !socket.unread
 	return socket.peerClosed && (sentOnlyConnect || time.Since(received) > staleClaimTimeout)
 }
 

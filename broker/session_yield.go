@@ -16,12 +16,12 @@ func (c *client) yieldSession(ctx context.Context) {
 	if !c.takeoverPending.CompareAndSwap(false, true) {
 		return
 	}
-	if c.canInterruptRead() {
-		_ = c.conn.SetReadDeadline(time.Unix(1, 0)) // An error means that the socket is already closed.
+	if c.sock.canInterruptRead() {
+		_ = c.sock.conn.SetReadDeadline(time.Unix(1, 0)) // An error means that the socket is already closed.
 		return
 	}
 	// A WebSocket does not survive a read deadline, so poll until its reader is idle and no data arrives.
-	web, ok := c.conn.(webSocket)
+	web, ok := c.sock.conn.(webSocket)
 	if ok {
 		web.Hasten()
 	}
@@ -30,7 +30,7 @@ func (c *client) yieldSession(ctx context.Context) {
 		if c.shouldStopReading() {
 			return // The client has already disconnected.
 		}
-		if more, _ := hasUnreadData(c.conn); more || ok && !web.Waits() {
+		if more, _ := hasUnreadData(c.sock.conn); more || ok && !web.Waits() {
 			quiet = 0
 		}
 	}
@@ -58,13 +58,13 @@ const finalReadTimeout = 2 * time.Millisecond
 // setFinalReadDeadline makes the next read of a connection that is being taken over return what has already
 // arrived, without waiting for more. TLS may have buffered data even when the socket has none.
 func (c *client) setFinalReadDeadline() {
-	more, known := hasUnreadData(c.conn)
+	more, known := hasUnreadData(c.sock.conn)
 	by := time.Unix(1, 0)
 	if more || !known {
 		by = time.Now().Add(finalReadTimeout)
 	}
 	c.in.drained = !more
-	_ = c.conn.SetReadDeadline(by) // An error means that the socket is closed, which Read reports.
+	_ = c.sock.conn.SetReadDeadline(by) // An error means that the socket is closed, which Read reports.
 }
 
 // underlyingConn returns the connection below conn's TLS and other wrappers, or conn if it has none.
