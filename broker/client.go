@@ -89,7 +89,6 @@ type client struct {
 
 	// The fields that sweepLoop reads at a visit are adjacent in memory.
 	keepAlive        int64         // 1.5 times the keep alive, in ns; 0 if it is off
-	lastRead         atomic.Int64  // tick of the last read
 	lastReadIndex    atomic.Uint64 // the Raft index that was applied at that time
 	openedAt         time.Duration // since Broker.start
 	hasPooledBuf     atomic.Bool   // the reader holds a pooled buffer
@@ -176,7 +175,8 @@ func newClient(b *Broker, conn net.Conn, info ConnInfo) *client {
 	cfg := b.Config()
 	c := &client{identity: identity{b: b, info: info}, cfg: cfg, sock: socket{conn: conn}, done: make(chan struct{}), maxPacketIn: cfg.MaxPacketSize, receiveMax: cfg.ReceiveMaximum}
 	c.cond.L = &c.mu
-	c.lastRead.Store(b.tick.Load())
+	c.flow.stallTimeout = int64(cfg.StallTimeout)
+	c.flow.lastRead.Store(b.tick.Load())
 	c.openedAt = time.Since(b.start)
 	return c
 }

@@ -23,7 +23,7 @@ func (c *client) addEndpointGrace(rel *logpb.Release) {
 	if b.deps.EndpointInterrupted == nil || !rel.Will || rel.Grace > 0 || !slices.Contains(brokenPathReasons, fsm.DisconnectReason(rel.Reason)) {
 		return
 	}
-	worked := b.start.Add(max(c.openedAt, time.Duration(c.lastRead.Load())-maxBufferedTime))
+	worked := b.start.Add(max(c.openedAt, time.Duration(c.flow.lastRead.Load())-maxBufferedTime))
 	if b.deps.EndpointInterrupted(b.ctx, worked) {
 		// The device may have returned under another client ID long before this connection timed out.
 		rel.Grace, rel.Applied = b.Config().DrainGrace, c.lastReadIndex.Load()

@@ -70,7 +70,7 @@ func (c *client) addDisconnectReason(rel *logpb.Release, end closeInfo) {
 		return
 	}
 	rel.Reason, rel.Detail = uint32(end.cause), end.detailText()
-	rel.QuietMs = uint64(c.quietTime().Milliseconds())
+	rel.QuietMs = uint64(c.flow.quietTime(c.b.tick.Load()).Milliseconds())
 }
 
 // logConnect and logDisconnect write to the server log if LogConnections is set, and may block. Text that the

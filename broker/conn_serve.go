@@ -65,7 +65,7 @@ func (b *Broker) Serve(ctx context.Context, conn net.Conn, info ConnInfo) (run f
 		c.cleanUp()
 		return nil
 	}
-	c.extendTCPTimeout()
+	c.sock.extendTCPTimeout(c.keepAlive)
 	return c.run
 }
 
@@ -353,13 +353,13 @@ func (c *client) markReaderBlocked() (done func()) {
 	c.releaseCore()
 	c.readerBlocked.Store(true)
 	return func() {
-		c.lastRead.Store(c.b.tick.Load())
+		c.flow.lastRead.Store(c.b.tick.Load())
 		c.readerBlocked.Store(false)
 	}
 }
 
 // noteRead records that the client is alive.
 func (c *client) noteRead() {
-	c.lastRead.Store(c.b.tick.Load())
+	c.flow.lastRead.Store(c.b.tick.Load())
 	c.lastReadIndex.Store(c.b.appliedIndex.Load())
 }

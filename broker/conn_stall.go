@@ -12,14 +12,17 @@ import (
 
 // socketProgress distinguishes a slow client from one that has stopped. A completed write says little,
 // because the kernel buffers megabytes and wakes a writer only when a third of them has been sent. So the
-// sweeper polls the socket for how much the peer has acknowledged.
+// sweeper polls the socket for how much the peer has acknowledged. It needs no lock.
 type socketProgress struct {
-	writeSince atomic.Int64  // tick at which the running write began; 0 if there is none
-	written    atomic.Int64  // bytes since the socket was last seen to have sent everything
-	polledAt   atomic.Int64  // tick of the last poll
-	acked      atomic.Uint64 // 1 + bytes acknowledged at that poll if more was waiting, or else 0
-	movedAt    atomic.Int64  // tick at which waiting data was last seen to move
-	partial    atomic.Bool   // the reader waits for the rest of a packet
+	stallTimeout int64         // Config.StallTimeout, in ns
+	neverStalls  bool          // the client is a connector
+	lastRead     atomic.Int64  // tick of the last read
+	writeSince   atomic.Int64  // tick at which the running write began; 0 if there is none
+	written      atomic.Int64  // bytes since the socket was last seen to have sent everything
+	polledAt     atomic.Int64  // tick of the last poll
+	acked        atomic.Uint64 // 1 + bytes acknowledged at that poll if more was waiting, or else 0
+	movedAt      atomic.Int64  // tick at which waiting data was last seen to move
+	partial      atomic.Bool   // the reader waits for the rest of a packet
 }
 
 // tcpState is the part of the kernel's TCP_INFO that shows whether a connection makes progress.
@@ -50,9 +53,9 @@ const (
 
 // extendTCPTimeout raises TCP_USER_TIMEOUT to a long keep alive, so that the kernel does not drop a sleeping
 // device first.
-func (c *client) extendTCPTimeout() {
-	if d := time.Duration(c.keepAlive); d > defaultTCPTimeout {
-		setUserTimeout(c.sock.conn, d)
+func (s *socket) extendTCPTimeout(keepAlive int64) {
+	if d := time.Duration(keepAlive); d > defaultTCPTimeout {
+		setUserTimeout(s.conn, d)
 	}
 }
 
@@ -65,24 +68,22 @@ func (c *client) keepAliveInForce() int64 {
 }
 
 // nextAliveCheck returns the tick before which checkAlive has nothing to do, unless a write or a large packet begins.
-func (c *client) nextAliveCheck() int64 {
-	if c.flow.writeSince.Load() != 0 || c.largeBufSize.Load() > 0 {
+func (f *socketProgress) nextAliveCheck(keepAlive int64, hasLargePacket bool) int64 {
+	if f.writeSince.Load() != 0 || hasLargePacket {
 		return 0
 	}
-	keepAlive := c.keepAliveInForce()
 	if keepAlive == 0 {
-		return c.nextPoll(0)
+		return f.nextPoll(0)
 	}
-	return min(c.nextPoll(keepAlive), max(c.lastRead.Load(), c.flow.movedAt.Load())+keepAlive)
+	return min(f.nextPoll(keepAlive), max(f.lastRead.Load(), f.movedAt.Load())+keepAlive)
 }
 
 // nextPoll returns the tick at which the socket must be polled for write progress, or noSweep.
-func (c *client) nextPoll(keepAlive int64) int64 {
-	f := &c.flow
+func (f *socketProgress) nextPoll(keepAlive int64) int64 {
 	if f.writeSince.Load() == 0 && f.written.Load() < minPollBytes && f.acked.Load() == 0 {
 		return noSweep
 	}
-	timeout := int64(c.cfg.StallTimeout)
+	timeout := f.stallTimeout
 	if keepAlive != 0 {
 		timeout = min(timeout, keepAlive)
 	}
@@ -93,16 +94,16 @@ func (c *client) nextPoll(keepAlive int64) int64 {
 // for StallTimeout. now is a tick.
 func (c *client) checkAlive(now int64) {
 	keepAlive := c.keepAliveInForce()
-	c.pollWriteProgress(now, keepAlive)
+	c.flow.pollWriteProgress(c.sock.conn, now, keepAlive)
 	if c.largeBufSize.Load() > 0 {
-		c.refreshLastRead(now) // a large packet that makes no progress may lose its memory to others
+		c.flow.refreshLastRead(c.sock.conn, now) // a large packet that makes no progress may lose its memory to others
 	}
-	stalled := c.isStalled(now)
+	stalled := c.flow.isStalled(now)
 	switch {
 	case keepAlive == 0 && stalled:
 		c.b.m.stalled.Inc()
 		c.evict(problems.Stalled, "the client has stopped accepting data and has no keep alive", "timeout", c.cfg.StallTimeout)
-	case keepAlive == 0, !c.isInactiveFor(now, keepAlive):
+	case keepAlive == 0, !c.flow.isInactiveFor(c.sock.conn, now, keepAlive):
 	case stalled || !c.readerBlocked.Load(): // a reader that is blocked on a stalled writer is waiting for the client
 		c.b.m.timedOut.Inc()
 		s := closeInfo{reason: codec.ReasonKeepAliveTimeout, will: true, cause: fsm.ReasonKeepAlive}
@@ -117,14 +118,13 @@ func (c *client) checkAlive(now int64) {
 // pollWriteProgress polls the socket, and records whether the client has accepted data that was waiting for
 // it. Data that never waited proves nothing, because a proxy or the kernel of a hung device also acknowledges
 // it.
-func (c *client) pollWriteProgress(now, keepAlive int64) {
-	f := &c.flow
+func (f *socketProgress) pollWriteProgress(conn net.Conn, now, keepAlive int64) {
 	written := f.written.Load()
-	if now < c.nextPoll(keepAlive) {
+	if now < f.nextPoll(keepAlive) {
 		return
 	}
 	f.polledAt.Store(now)
-	s, known := tcpStateOf(c.sock.conn)
+	s, known := tcpStateOf(conn)
 	if before := f.acked.Load(); known && before != 0 && s.acked >= before {
 		f.movedAt.Store(now)
 	}
@@ -138,36 +138,36 @@ func (c *client) pollWriteProgress(now, keepAlive int64) {
 
 // isStalled reports whether the socket is full and the client has accepted nothing for StallTimeout. A
 // connector never counts as stalled.
-func (c *client) isStalled(now int64) bool {
-	since := c.flow.writeSince.Load()
-	return since != 0 && c.inProcess == nil && now-max(since, c.flow.movedAt.Load()) > int64(c.cfg.StallTimeout)
+func (f *socketProgress) isStalled(now int64) bool {
+	since := f.writeSince.Load()
+	return since != 0 && !f.neverStalls && now-max(since, f.movedAt.Load()) > f.stallTimeout
 }
 
 // isWriteBlocked reports whether the running socket write has lasted longer than sweepInterval.
-func (c *client) isWriteBlocked() bool {
-	since := c.flow.writeSince.Load()
-	return since != 0 && c.b.tick.Load()-since > int64(sweepInterval)
+func (f *socketProgress) isWriteBlocked(now int64) bool {
+	since := f.writeSince.Load()
+	return since != 0 && now-since > int64(sweepInterval)
 }
 
 // isInactiveFor reports whether the client has neither sent data nor accepted waiting data for d nanoseconds.
 // Partial progress counts, because a device that is transferring a large message cannot send a PINGREQ.
-func (c *client) isInactiveFor(now, d int64) bool {
-	if now-max(c.lastRead.Load(), c.flow.movedAt.Load()) <= d {
+func (f *socketProgress) isInactiveFor(conn net.Conn, now, d int64) bool {
+	if now-max(f.lastRead.Load(), f.movedAt.Load()) <= d {
 		return false
 	}
-	c.refreshLastRead(now)
-	return now-c.lastRead.Load() > d
+	f.refreshLastRead(conn, now)
+	return now-f.lastRead.Load() > d
 }
 
 // refreshLastRead updates lastRead from the kernel while a packet is incomplete. TLS and WebSocket return no
 // data until a record or their buffer is complete.
-func (c *client) refreshLastRead(now int64) {
-	last := c.lastRead.Load()
-	if !c.flow.partial.Load() || now-last <= int64(sweepInterval) {
+func (f *socketProgress) refreshLastRead(conn net.Conn, now int64) {
+	last := f.lastRead.Load()
+	if !f.partial.Load() || now-last <= int64(sweepInterval) {
 		return
 	}
-	if s, known := tcpStateOf(c.sock.conn); known {
-		c.lastRead.CompareAndSwap(last, max(last, now-int64(s.idle)))
+	if s, known := tcpStateOf(conn); known {
+		f.lastRead.CompareAndSwap(last, max(last, now-int64(s.idle)))
 	}
 }
 
@@ -176,7 +176,7 @@ func (c *client) evict(reason, why string, detail ...any) {
 	c.reportSlowClient(reason, why, detail...)
 	writing := c.flow.writeSince.Load() != 0
 	cause := fsm.ReasonLimit
-	if reason == problems.Stalled || reason == problems.WindowStuck || c.isStalled(c.b.tick.Load()) {
+	if reason == problems.Stalled || reason == problems.WindowStuck || c.flow.isStalled(c.b.tick.Load()) {
 		cause = fsm.ReasonStalled
 	}
 	c.disconnect(closeInfo{reason: codec.ReasonQuotaExceeded, will: true, cause: cause, text: why})

@@ -59,7 +59,7 @@ func flooded(t *testing.T, keepAlive uint16) (*node, *device) {
 	n := newCluster(t, 1, Config{MaxPacketSize: 16 << 20}).nodes[0]
 	d := newDevice(t, n, "device", keepAlive)
 	connect(t, n, 5, "updater").publish("device", strings.Repeat("x", 15<<20), 1, false)
-	until(t, d.server.isWriteBlocked, "the socket takes everything")
+	until(t, func() bool { return d.server.flow.isWriteBlocked(d.server.b.tick.Load()) }, "the socket takes everything")
 	return n, d
 }
 
@@ -105,7 +105,7 @@ func TestSleeperOutlastsStallTimeout(t *testing.T) {
 		}
 	}
 	// Its kernel may have taken a few more bytes at first.
-	if slept := time.Duration(d.now - max(d.server.lastRead.Load(), d.server.flow.movedAt.Load())); slept < 1800*time.Second || slept > 1801*time.Second {
+	if slept := time.Duration(d.now - max(d.server.flow.lastRead.Load(), d.server.flow.movedAt.Load())); slept < 1800*time.Second || slept > 1801*time.Second {
 		t.Errorf("disconnected after %s: %s", slept, n.problemLog.String())
 	}
 	wantTold(t, n, "its keep alive has expired")
@@ -161,7 +161,7 @@ func TestSlowUpload(t *testing.T) {
 	d := newDevice(t, n, "device", 60)
 	d.write(d.frame("up", strings.Repeat("x", 500_000), codec.PublishOptions{})[:100_000])
 	until(t, func() bool { return d.server.largeBufSize.Load() > 0 }, "the packet has not begun")
-	if d.survives(30 * time.Second); d.now-d.server.lastRead.Load() > int64(20*time.Second) {
+	if d.survives(30 * time.Second); d.now-d.server.flow.lastRead.Load() > int64(20*time.Second) {
 		t.Error("a large packet that is still arriving counts as stopped")
 	}
 	if !d.survives(2 * time.Minute) { // for the kernel, its last bytes have just come
@@ -169,6 +169,6 @@ func TestSlowUpload(t *testing.T) {
 	}
 	until(t, func() bool {
 		d.now += int64(time.Second)
-		return d.server.isInactiveFor(d.now, int64(20*time.Millisecond))
+		return d.server.flow.isInactiveFor(d.server.sock.conn, d.now, int64(20*time.Millisecond))
 	}, "an upload that has stopped counts as a sign of life")
 }

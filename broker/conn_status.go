@@ -42,7 +42,7 @@ func (b *Broker) ClientStates(ids []string) []ClientState {
 		s := ClientState{
 			Client: id, Listener: c.info.Listener, Totals: c.totals.load(),
 			KeepAlive: c.keepAlive * 2 / 3 / int64(time.Millisecond),
-			Quiet:     max(0, now-c.lastRead.Load()) / int64(time.Millisecond),
+			Quiet:     max(0, now-c.flow.lastRead.Load()) / int64(time.Millisecond),
 		}
 		c.mu.Lock()
 		o := &c.out

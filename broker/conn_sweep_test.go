@@ -28,9 +28,9 @@ func TestNextSweep(t *testing.T) {
 			func(c *client) { c.hasPooledBuf.Store(true); c.sock.conn = struct{ net.Conn }{} }, lastRead + keepAlive,
 		},
 	} {
-		c := &client{cfg: &Config{StallTimeout: stall}, sock: socket{conn: new(net.TCPConn)}, keepAlive: keepAlive}
+		c := &client{flow: socketProgress{stallTimeout: int64(stall)}, sock: socket{conn: new(net.TCPConn)}, keepAlive: keepAlive}
 		c.accepted.Store(true)
-		c.lastRead.Store(lastRead)
+		c.flow.lastRead.Store(lastRead)
 		c.flow.polledAt.Store(lastRead)
 		if tt.prepare(c); c.nextSweep() != tt.want {
 			t.Errorf("%s: due at %d, want %d", name, c.nextSweep(), tt.want)

@@ -165,7 +165,7 @@ func (p *largePacketBudget) selectVictims() (victims []*client) {
 	for c, o := range p.byClient {
 		var silence time.Duration
 		if !c.readerBlocked.Load() {
-			silence = time.Duration(c.b.tick.Load() - c.lastRead.Load())
+			silence = time.Duration(c.b.tick.Load() - c.flow.lastRead.Load())
 		}
 		if silence >= largePacketIdleTimeout ||
 			p.users[c.shareName()] == top && (silence >= heavyUserTimeout || starving && now.Sub(o.since) >= heavyUserTimeout) {

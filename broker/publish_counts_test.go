@@ -192,7 +192,7 @@ func testClientStates(t *testing.T) {
 	for range 3 {
 		s.skipTo(packets.Publish) // and no word about it
 	}
-	b.findClient("p").lastRead.Store(b.tick.Load() - int64(3*time.Second))
+	b.findClient("p").flow.lastRead.Store(b.tick.Load() - int64(3*time.Second))
 	got := b.ClientStates([]string{"s", "nobody", "p"})
 	if len(got) != 2 || got[0].Client != "s" || got[1].Client != "p" {
 		t.Fatalf("%+v", got)

@@ -272,7 +272,10 @@ func testStalledHolderIsDisconnected(t *testing.T) {
 	large, small, p := n.broker.findClient("large"), n.broker.findClient("small"), connect(t, n, 5, "p", keepAlive)
 	p.publishNumbered("small", 10, 50_000)
 	p.publishNumbered("large", 60, 50_000)
-	until(t, func() bool { now := n.broker.tick.Load(); return large.isStalled(now) && small.isStalled(now) }, "nobody is stalled")
+	until(t, func() bool {
+		now := n.broker.tick.Load()
+		return large.flow.isStalled(now) && small.flow.isStalled(now)
+	}, "nobody is stalled")
 	if large.shouldStopReading() {
 		t.Fatal("disconnected while the backlog has room")
 	}
@@ -293,7 +296,7 @@ func testBlockedClientGetsACopy(t *testing.T) {
 	all, resume := paused(t, n, 1, "t", 0)
 	p, s := connect(t, n, 4, "p"), n.broker.findClient("t0")
 	p.publish("t", "first", 0, false)
-	until(t, s.isWriteBlocked, "the writer is not blocked")
+	until(t, func() bool { return s.flow.isWriteBlocked(s.b.tick.Load()) }, "the writer is not blocked")
 	p.write(p.frame("t", "second", codec.PublishOptions{}))
 	p.quiet()
 	if s.out.qos0.len() != 1 || !s.out.qos0.at(0).private {

@@ -108,7 +108,7 @@ func sortLargestFirst(all []clientMemory) []clientMemory {
 // dropOrDisconnect frees a slow client's backlog. If the client still reads and has messages that can be
 // dropped, it loses up to half of them by size. Otherwise it is disconnected.
 func (c *client) dropOrDisconnect() {
-	stalled := c.isStalled(c.b.tick.Load())
+	stalled := c.flow.isStalled(c.b.tick.Load())
 	c.mu.Lock()
 	held := c.out.heldBytes()
 	done := held <= backlogAllowance || !stalled && c.dropOldest(held/2)

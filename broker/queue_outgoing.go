@@ -221,7 +221,7 @@ func (c *client) pushQoS0(p qos0Entry) {
 	p.queuedAt = c.b.latency.sample()
 	o.qos0Count += p.n
 	o.qos0Bytes += size
-	if c.isWriteBlocked() {
+	if c.flow.isWriteBlocked(c.b.tick.Load()) {
 		o.copySmallEntry(&p)
 	}
 	p.after = c.lastUnreadPos()

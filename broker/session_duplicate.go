@@ -19,13 +19,13 @@ import (
 const activeWithin = 5 * time.Second
 
 // quietTime returns for how long nothing has been read from the client.
-func (c *client) quietTime() time.Duration {
-	return time.Duration(max(0, c.b.tick.Load()-c.lastRead.Load()))
+func (f *socketProgress) quietTime(now int64) time.Duration {
+	return time.Duration(max(0, now-f.lastRead.Load()))
 }
 
 // reportIfActive is called for a connection that has been taken over.
 func (c *client) reportIfActive() {
-	if c.quietTime() < activeWithin {
+	if c.flow.quietTime(c.b.tick.Load()) < activeWithin {
 		c.reportProblem(problems.Report{Reason: problems.DuplicateID, User: c.user})
 	}
 }

@@ -35,7 +35,7 @@ func TestWhichTakeoversAreDuplicateIDs(t *testing.T) {
 				if tt.silent {
 					local := n.broker.findClient("meter")
 					current.quiet() // The read loop has started, and will not update lastRead again.
-					local.lastRead.Add(-2 * int64(activeWithin))
+					local.flow.lastRead.Add(-2 * int64(activeWithin))
 				}
 			}
 			reported := 0

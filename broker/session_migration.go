@@ -54,7 +54,7 @@ type MigratingConn interface {
 type migratingConn struct{ c *client }
 
 // LastActivity returns the time, in nanoseconds of the broker's clock, at which the client last sent something.
-func (a migratingConn) LastActivity() int64   { return a.c.lastRead.Load() }
+func (a migratingConn) LastActivity() int64   { return a.c.flow.lastRead.Load() }
 func (a migratingConn) Done() <-chan struct{} { return a.c.done }
 func (a migratingConn) EndedCleanly() bool    { return a.c.in.gotDisconnect }
 
