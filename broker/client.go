@@ -77,9 +77,7 @@ type client struct {
 	auth         *enhancedAuth // nil without enhanced authentication; used by the reader
 	expiry       uint32        // session expiry interval in force
 	bridge       bool          // CONNECT identified the client as a bridge
-	account      *userAccount  // nil until the client is admitted
-	counted      bool          // included in account.conns; under userAccounts.mu
-	limiter      rateLimiter   // used by the reader
+	limiter      connLimiter
 
 	tenant     *tenantClient               // nil for a client of the park
 	inProcess  *InProcessClient            // nil unless the client is a connector
@@ -175,6 +173,7 @@ func newClient(b *Broker, conn net.Conn, info ConnInfo) *client {
 	cfg := b.Config()
 	c := &client{identity: identity{b: b, info: info}, cfg: cfg, sock: socket{conn: conn}, done: make(chan struct{}), maxPacketIn: cfg.MaxPacketSize, receiveMax: cfg.ReceiveMaximum}
 	c.cond.L = &c.mu
+	c.limiter.b = b
 	c.flow.stallTimeout = int64(cfg.StallTimeout)
 	c.flow.lastRead.Store(b.tick.Load())
 	c.openedAt = time.Since(b.start)

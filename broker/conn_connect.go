@@ -244,7 +244,11 @@ func (c *client) admitUserConn() error {
 		c.recordRefusal(refusedMemory)
 		return &refusal{codec.ReasonQuotaExceeded, "the node is low on memory, and this user is using a large share of it"}
 	}
-	if !c.b.accounts.addConn(c, b.connections, c.b.findClient(c.id)) {
+	var previous *connLimiter
+	if old := c.b.findClient(c.id); old != nil {
+		previous = &old.limiter
+	}
+	if !c.b.accounts.addConn(&c.limiter, c.user, b.connections, previous) {
 		c.recordRefusal(refusedConnections)
 		return &refusal{codec.ReasonQuotaExceeded, "the user has reached its connection limit"}
 	}

@@ -53,7 +53,7 @@ func (b *Broker) OpenInProcess(ctx context.Context, name string, version uint64,
 		d.cancel()
 		return nil, ErrUnavailable
 	}
-	b.accounts.addConn(c, 0, nil)
+	b.accounts.addConn(&c.limiter, c.user, 0, nil)
 	claim := &logpb.Claim{Client: c.id, User: c.user, Expiry: c.expiry, Protocol: 5, Connector: version}
 	err := c.submitAndWait(&logpb.Item{Kind: &logpb.Item_Claim{Claim: claim}}, func(r fsm.Result) {
 		c.attachSession(r.Claim)

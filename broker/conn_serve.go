@@ -25,8 +25,7 @@ type readerState struct {
 	smallReads int  // consecutive reads that would have fitted a small buffer
 
 	aliases     map[uint16]string
-	aliasBytes  int  // total length of the aliased topics
-	holdsCore   bool // see acquireCore
+	aliasBytes  int // total length of the aliased topics
 	topics      topicCache
 	era         int64 // the MatchGeneration of topics
 	batch       qos0Batch
@@ -109,7 +108,7 @@ func (c *client) cleanUp() {
 	c.endSession()
 	c.reportDrops()            // the connection may end before the next sweep
 	c.in.topics = topicCache{} // a stale match that references c must not keep its subscribers alive too
-	c.b.accounts.removeConn(c)
+	c.b.accounts.removeConn(&c.limiter)
 	c.unwatchCtx()
 	c.cancelSweeps()
 	c.b.hasQueued.Delete(c)
@@ -204,8 +203,8 @@ func (c *client) readMore() error {
 // handleBuffered handles every complete packet in the read buffer.
 func (c *client) handleBuffered() error {
 	in := &c.in
-	c.acquireCore()
-	defer c.releaseCore()
+	c.limiter.acquireCore(in.w - in.r)
+	defer c.limiter.releaseCore()
 	for in.r < in.w {
 		n, _, err := codec.ScanClient(in.buf[in.r:in.w], c.version, c.maxPacketIn)
 		if err != nil {
@@ -350,7 +349,7 @@ func (c *client) blockReaderUntil(ok func() bool) {
 // markReaderBlocked marks the reader as waiting for something other than the client, until done is called, so
 // that the wait does not count against the keep alive. It also releases the reader's core.
 func (c *client) markReaderBlocked() (done func()) {
-	c.releaseCore()
+	c.limiter.releaseCore()
 	c.readerBlocked.Store(true)
 	return func() {
 		c.flow.lastRead.Store(c.b.tick.Load())

@@ -67,6 +67,19 @@ func (c *client) hasTooManyLevels(topic string) bool {
 	return strings.Count(c.shortName(topic), "/") >= c.permissions().limits.levels
 }
 
+// connLimiter charges what one client sends to its own rates, and to the rates and quotas of its user and its tenant. The
+// handshake sets the accounts, which have their own locks.
+type connLimiter struct {
+	b       *Broker
+	account *userAccount   // nil until the client is admitted
+	tenant  *tenantAccount // nil for a client of the park
+	counted bool           // included in account.conns; under userAccounts.mu
+
+	// Only the reader uses these.
+	holdsCore bool // see acquireCore
+	own       rateLimiter
+}
+
 // userAccount holds the connection count, quotas and rate limiter that one user's clients on this node share.
 type userAccount struct {
 	user  string
@@ -86,14 +99,14 @@ type userAccounts struct {
 	byUser map[string]*userAccount
 }
 
-// addConn counts c for its user and sets c.account. It returns false if the user already has maxConns
-// connections (0 means no limit), unless c replaces previous, which may be nil.
-func (s *userAccounts) addConn(c *client, maxConns int, previous *client) bool {
+// addConn counts a connection for user and sets l.account. It returns false if the user already has maxConns
+// connections (0 means no limit), unless it replaces previous, which may be nil.
+func (s *userAccounts) addConn(l *connLimiter, user string, maxConns int, previous *connLimiter) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	a := s.byUser[c.user]
+	a := s.byUser[user]
 	if a == nil {
-		a = &userAccount{user: c.user, cores: make(chan struct{}, runtime.GOMAXPROCS(0))}
+		a = &userAccount{user: user, cores: make(chan struct{}, runtime.GOMAXPROCS(0))}
 	}
 	if maxConns > 0 && int(a.conns.Load()) >= maxConns && (previous == nil || previous.account != a || !previous.counted) {
 		return false
@@ -101,22 +114,22 @@ func (s *userAccounts) addConn(c *client, maxConns int, previous *client) bool {
 	if s.byUser == nil {
 		s.byUser = map[string]*userAccount{}
 	}
-	s.byUser[c.user] = a
+	s.byUser[user] = a
 	a.conns.Add(1)
-	c.account, c.counted = a, true
+	l.account, l.counted = a, true
 	return true
 }
 
 // removeConn undoes addConn. It may be called more than once.
-func (s *userAccounts) removeConn(c *client) {
+func (s *userAccounts) removeConn(l *connLimiter) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !c.counted {
+	if !l.counted {
 		return
 	}
-	c.counted = false
-	c.account.conns.Add(-1)
-	s.removeIfIdle(c.account, c.b.start)
+	l.counted = false
+	l.account.conns.Add(-1)
+	s.removeIfIdle(l.account, l.b.start)
 }
 
 // removeIfIdle removes an account without connections. It defers that until any rate limit debt is paid, so

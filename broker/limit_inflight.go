@@ -94,14 +94,17 @@ func (t *inflightQuota) release(all *nodeInflight, cost int64) {
 	}
 }
 
+// blockableReader is the reader of a client that may have to wait for something other than its socket.
+type blockableReader interface{ markReaderBlocked() (done func()) }
+
 // acquireQuota waits until the user's in-flight quota admits a command of the given size to the Raft log. The
 // caller passes the result to releaseQuota when the command is applied or fails.
-func (c *client) acquireQuota(bytes int) (cost int64) {
-	if c.account == nil {
+func (l *connLimiter) acquireQuota(c blockableReader, bytes int) (cost int64) {
+	if l.account == nil {
 		return 0
 	}
 	cost = int64(bytes + commandCost)
-	if ready := c.shareAccount().quota.acquire(&c.b.inflight, cost); ready != nil {
+	if ready := l.shareAccount().quota.acquire(&l.b.inflight, cost); ready != nil {
 		defer c.markReaderBlocked()()
 		<-ready
 	}
@@ -109,17 +112,17 @@ func (c *client) acquireQuota(bytes int) (cost int64) {
 }
 
 // releaseQuota returns the result of acquireQuota to the user's in-flight quota.
-func (c *client) releaseQuota(cost int64) {
+func (l *connLimiter) releaseQuota(cost int64) {
 	if cost > 0 {
-		c.shareAccount().quota.release(&c.b.inflight, cost)
+		l.shareAccount().quota.release(&l.b.inflight, cost)
 	}
 }
 
 // holdQuota calls acquireQuota and returns the function that releases it. It allocates, so is for rare
 // commands.
-func (c *client) holdQuota(bytes int) (done func()) {
-	cost := c.acquireQuota(bytes)
-	return func() { c.releaseQuota(cost) }
+func (l *connLimiter) holdQuota(c blockableReader, bytes int) (done func()) {
+	cost := l.acquireQuota(c, bytes)
+	return func() { l.releaseQuota(cost) }
 }
 
 // matchCost returns the cost of finding a topic's subscribers, in bytes of the in-flight quota. Matching
@@ -141,18 +144,18 @@ const minBusyReadBytes = 32 << 10
 
 // acquireCore blocks a reader with much buffered input until fewer than GOMAXPROCS such readers of its user
 // are running. The user can still use every core, but others do not queue behind hundreds of its goroutines.
-func (c *client) acquireCore() {
-	if c.in.w-c.in.r >= minBusyReadBytes && c.account != nil {
-		c.shareAccount().cores <- struct{}{}
-		c.in.holdsCore = true
+func (l *connLimiter) acquireCore(buffered int) {
+	if buffered >= minBusyReadBytes && l.account != nil {
+		l.shareAccount().cores <- struct{}{}
+		l.holdsCore = true
 	}
 }
 
 // releaseCore frees the slot that acquireCore took, if any. The reader calls it before anything that may
 // block.
-func (c *client) releaseCore() {
-	if c.in.holdsCore {
-		c.in.holdsCore = false
-		<-c.shareAccount().cores
+func (l *connLimiter) releaseCore() {
+	if l.holdsCore {
+		l.holdsCore = false
+		<-l.shareAccount().cores
 	}
 }

@@ -73,12 +73,21 @@ type publishRates struct {
 	tenant                  tenantRates
 }
 
+// limitedReader is the reader of a client that may have to wait for its rate limits.
+type limitedReader interface {
+	permissions() *cachedPermissions
+	recordRefusal(reason string, detail ...any)
+	flushBatch()
+	sleepReader(time.Duration)
+	isClosing() bool
+}
+
 // rates returns the client's current rates. Those of a tenant are not cached, because a flood must stop at once.
-func (c *client) rates(p *cachedPermissions) publishRates {
-	l := &p.limits
-	r := publishRates{messages: l.messages, bytes: l.bytes, userMessages: l.userMessages, userBytes: l.userBytes}
-	if c.tenant != nil {
-		r.tenant = ratesOf(c.b.deps.Tenants().Get(c.namespace.Name))
+func (l *connLimiter) rates(p *cachedPermissions) publishRates {
+	own := &p.limits
+	r := publishRates{messages: own.messages, bytes: own.bytes, userMessages: own.userMessages, userBytes: own.userBytes}
+	if l.tenant != nil {
+		r.tenant = ratesOf(l.b.deps.Tenants().Get(l.tenant.name))
 	}
 	return r
 }
@@ -87,19 +96,19 @@ func (c *client) rates(p *cachedPermissions) publishRates {
 // client back meanwhile, so nothing is lost. It returns false if the connection closes with much of the wait
 // left. The message is then refunded and must be discarded, so that a client neither gains by reconnecting
 // nor pays twice for resending.
-func (c *client) waitForRateLimit(p *cachedPermissions, size int) bool {
+func (l *connLimiter) waitForRateLimit(c limitedReader, p *cachedPermissions, size int) bool {
 	// It repeats if the rates have changed during the wait.
-	for b := c.rates(p); b != (publishRates{}); b = c.rates(c.permissions()) {
-		wait, why := c.chargeRate(b, size)
+	for b := l.rates(p); b != (publishRates{}); b = l.rates(c.permissions()) {
+		wait, why := l.chargeRate(b, size)
 		if wait <= 0 {
 			break
 		}
 		c.recordRefusal(why)
 		c.flushBatch()
-		if c.sleepWhileLimited(wait, b) <= rateBurst {
+		if l.sleepWhileLimited(c, wait, b) <= rateBurst {
 			break
 		}
-		c.refundRate(b, size)
+		l.refundRate(b, size)
 		if c.isClosing() {
 			return false
 		}
@@ -108,18 +117,18 @@ func (c *client) waitForRateLimit(p *cachedPermissions, size int) bool {
 }
 
 // chargeRate charges a PUBLISH to the rate limiters of the client, its user and its tenant, and returns the longest wait.
-func (c *client) chargeRate(b publishRates, size int) (wait time.Duration, why string) {
-	now, a := int64(time.Since(c.b.start)), c.account
-	wait, why = c.limiter.take(b.messages, b.bytes, size, now)
+func (l *connLimiter) chargeRate(b publishRates, size int) (wait time.Duration, why string) {
+	now, a := int64(time.Since(l.b.start)), l.account
+	wait, why = l.own.take(b.messages, b.bytes, size, now)
 	if b.userMessages != 0 || b.userBytes != 0 {
 		if w, reason := a.charge(b.userMessages, b.userBytes, size, now); w > wait {
 			wait, why = w, reason
 		}
 	}
 	if b.tenant != (tenantRates{}) {
-		if w, reason := c.tenant.chargeRates(b.tenant, size, now); w > max(wait, 0) {
+		if w, reason := l.tenant.chargeRates(b.tenant, size, now); w > max(wait, 0) {
 			wait, why = w, reason
-			c.b.deps.OnTenantQuota(c.namespace.Name, why)
+			l.b.deps.OnTenantQuota(l.tenant.name, why)
 		}
 	}
 	return wait, why
@@ -138,22 +147,22 @@ func (a *userAccount) refund(size int) {
 }
 
 // refundRate undoes chargeRate for a PUBLISH that is not handled.
-func (c *client) refundRate(b publishRates, size int) {
-	c.limiter.refund(size)
+func (l *connLimiter) refundRate(b publishRates, size int) {
+	l.own.refund(size)
 	if b.userMessages != 0 || b.userBytes != 0 {
-		c.account.refund(size)
+		l.account.refund(size)
 	}
 	if b.tenant != (tenantRates{}) {
-		c.tenant.shared.refund(size)
+		l.tenant.shared.refund(size)
 	}
 }
 
 // sleepWhileLimited blocks the reader for d, or until the connection closes or its rates differ from b. It
 // returns the rest of d.
-func (c *client) sleepWhileLimited(d time.Duration, b publishRates) time.Duration {
+func (l *connLimiter) sleepWhileLimited(c limitedReader, d time.Duration, b publishRates) time.Duration {
 	for end := time.Now().Add(d); ; {
 		c.sleepReader(min(d, rateBurst))
-		if d = time.Until(end); d <= 0 || c.isClosing() || d > rateBurst && c.rates(c.permissions()) != b {
+		if d = time.Until(end); d <= 0 || c.isClosing() || d > rateBurst && l.rates(c.permissions()) != b {
 			return d
 		}
 	}

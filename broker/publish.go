@@ -19,7 +19,7 @@ func (c *client) handlePublish(frame []byte) error {
 	}
 	c.in.counts[p.QoS]++
 	r := c.permissions()
-	if c.disconnectIfAccessEnded() || !c.waitForRateLimit(r, len(frame)) {
+	if c.disconnectIfAccessEnded() || !c.limiter.waitForRateLimit(c, r, len(frame)) {
 		return errDone
 	}
 	if p.QoS > 0 {

@@ -38,7 +38,7 @@ func newPublishProposal(b *Broker) *publishProposal {
 // proposePublish submits a message to the Raft log, to be acknowledged when it is applied. It may block on
 // the user's in-flight quota, and while the node's proposal queue is full. delayed, if not nil, replaces the Publish command.
 func (c *client) proposePublish(t *cachedTopic, p *codec.PublishPacket, traced bool, delayed *logpb.Item) {
-	c.releaseCore()
+	c.limiter.releaseCore()
 	if c.forwardedTo.Load() != 0 {
 		done := c.markReaderBlocked()
 		c.flushMesh()
@@ -46,7 +46,7 @@ func (c *client) proposePublish(t *cachedTopic, p *codec.PublishPacket, traced b
 	}
 	s := c.b.proposalPool.Get().(*publishProposal)
 	s.c, s.traced = c, traced
-	s.cost = c.acquireQuota(len(p.Payload) + len(p.Properties) + len(t.Name) + len(c.id) + c.b.matchCost(t))
+	s.cost = c.limiter.acquireQuota(c, len(p.Payload)+len(p.Properties)+len(t.Name)+len(c.id)+c.b.matchCost(t))
 	s.pub.Client, s.pub.Epoch, s.pub.Topic = c.id, c.epoch, t.Name
 	s.pub.Payload, s.pub.Properties = p.Payload, p.Properties
 	s.pub.Qos, s.pub.Retain, s.pub.PacketId = uint32(p.QoS), p.Retain, 0
@@ -105,7 +105,7 @@ func (c *client) awaitProposals() {
 func (s *publishProposal) onResult(r fsm.Result) {
 	c, number, qos, topic, traced := s.c, s.ackSeq, s.pub.Qos, s.pub.Topic, s.traced
 	defer c.proposalDone()
-	c.releaseQuota(s.cost)
+	c.limiter.releaseQuota(s.cost)
 	c.publishDone(r.Pos.Index())
 	if r.Err == nil && !r.Duplicate {
 		c.tenant.countCommitted(len(s.pub.Payload))

@@ -64,7 +64,7 @@ func (c *client) tryEarlyPubcomp(id uint16) bool {
 func (c *client) flushCompletedIDs() {
 	if c.in.idsToFree {
 		c.in.idsToFree = false
-		c.releaseCore()
+		c.limiter.releaseCore()
 		c.submitQoS2States()
 	}
 }

@@ -147,10 +147,10 @@ func (c *client) takeOverAndClaim(cl *logpb.Claim, turn claimTurn) (r fsm.Result
 		}
 		cancel()
 		submitted := time.Now()
-		cost := c.acquireQuota(proto.Size(cl))
+		cost := c.limiter.acquireQuota(c, proto.Size(cl))
 		turn.slow.Stop()
 		c.b.deps.Log.Submit(&logpb.Item{Kind: &logpb.Item_Claim{Claim: cl}}, func(r fsm.Result) {
-			c.releaseQuota(cost)
+			c.limiter.releaseQuota(cost)
 			if r.Err == nil {
 				c.attachSession(r.Claim)
 			}

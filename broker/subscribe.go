@@ -284,7 +284,7 @@ func (c *client) subscribeDurable(reqs []*filterRequest) ([]*retainedDelivery, e
 		}
 		s.Subscriptions = append(s.Subscriptions, rec)
 	}
-	defer c.holdQuota(proto.Size(s))()
+	defer c.limiter.holdQuota(c, proto.Size(s))()
 	var retained []*retainedDelivery
 	err := c.submitAndWait(&logpb.Item{Kind: &logpb.Item_Subscribe{Subscribe: s}}, func(res fsm.Result) {
 		c.b.addSubscriptions(c, subscriptionsOf(reqs), true)
@@ -352,7 +352,7 @@ func (c *client) handleUnsubscribe(burst []*packets.Packet) error {
 	}
 	var handedOver <-chan struct{}
 	if len(u.Filters) > 0 {
-		defer c.holdQuota(proto.Size(u))()
+		defer c.limiter.holdQuota(c, proto.Size(u))()
 		var removedAt session.Pos
 		err := c.submitAndWait(&logpb.Item{Kind: &logpb.Item_Unsubscribe{Unsubscribe: u}}, func(r fsm.Result) {
 			removedAt = r.Pos

@@ -368,7 +368,7 @@ func (b *Broker) pruneEntry(tx *topics.Tx[*filterEntry], filter string, e *filte
 // detachClient removes c from the client table and all subscription indexes, so that it gets no more messages.
 func (b *Broker) detachClient(c *client) {
 	c.stopAllReplays()
-	b.accounts.removeConn(c) // This comes first, because the client may already be reconnecting.
+	b.accounts.removeConn(&c.limiter) // This comes first, because the client may already be reconnecting.
 	b.mu.Lock()
 	if b.clients[c.id] == c {
 		delete(b.clients, c.id)

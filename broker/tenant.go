@@ -48,7 +48,7 @@ func (c *client) enterTenant(cred Credentials) error {
 		return &refusal{codec.ReasonClientIDNotValid, "the client ID is too long"}
 	}
 	c.tenant = &tenantClient{tenantAccount: c.b.tenantAccount(name), shortID: c.id}
-	c.id, c.namespace = id, t.Namespace
+	c.id, c.namespace, c.limiter.tenant = id, t.Namespace, c.tenant.tenantAccount
 	// Apply decides exactly. This check keeps the retries of a full tenant out of the Raft log.
 	if err := c.b.deps.CheckTenantClient(c.id); err != nil {
 		return c.refuseForTenant(err)

@@ -13,6 +13,7 @@ import (
 // tenantAccount holds what one tenant's clients on this node share: the limits under which the tenant counts as one
 // user, and the traffic for its usage statement.
 type tenantAccount struct {
+	name                                       string
 	shared                                     userAccount
 	messagesIn, bytesIn, messagesOut, bytesOut atomic.Int64
 }
@@ -21,7 +22,7 @@ type tenantAccount struct {
 func (b *Broker) tenantAccount(name string) *tenantAccount {
 	a, ok := b.tenantAccounts.Load(name)
 	if !ok {
-		a, _ = b.tenantAccounts.LoadOrStore(name, &tenantAccount{shared: userAccount{cores: make(chan struct{}, runtime.GOMAXPROCS(0))}})
+		a, _ = b.tenantAccounts.LoadOrStore(name, &tenantAccount{name: name, shared: userAccount{cores: make(chan struct{}, runtime.GOMAXPROCS(0))}})
 	}
 	return a.(*tenantAccount)
 }
@@ -91,11 +92,11 @@ func (c *client) shareName() string {
 }
 
 // shareAccount returns the account with which the client competes for the Raft log and for CPU cores.
-func (c *client) shareAccount() *userAccount {
-	if c.tenant != nil {
-		return &c.tenant.shared
+func (l *connLimiter) shareAccount() *userAccount {
+	if l.tenant != nil {
+		return &l.tenant.shared
 	}
-	return c.account
+	return l.account
 }
 
 // countCommitted counts a message that the Raft log has accepted for the client's tenant, if it has one.
