@@ -98,7 +98,7 @@ func testResubscribingBehindAStuckFeed(t *testing.T) {
 	}
 	c := n.broker.findClient("s")
 	c.mu.Lock()
-	feeds := len(c.out.retained)
+	feeds := len(c.out.retained.deliveries)
 	c.mu.Unlock()
 	if feeders := n.broker.retainedReaders.Load(); feeds > maxBurstFilters+10 || feeders != 1 {
 		t.Errorf("%d feeds wait, with %d feeders", feeds, feeders)

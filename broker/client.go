@@ -174,8 +174,29 @@ func newClient(b *Broker, conn net.Conn, info ConnInfo) *client {
 	c := &client{identity: identity{b: b, info: info}, cfg: cfg, sock: socket{conn: conn}, done: make(chan struct{}), maxPacketIn: cfg.MaxPacketSize, receiveMax: cfg.ReceiveMaximum}
 	c.cond.L = &c.mu
 	c.limiter.b = b
+	c.out.retained = retainedSender{conn: c, cond: &c.cond, b: b, rate: cfg.RetainedRate}
 	c.flow.stallTimeout = int64(cfg.StallTimeout)
 	c.flow.lastRead.Store(b.tick.Load())
 	c.openedAt = time.Since(b.start)
 	return c
 }
+
+// backgroundConn is what the parts of a client that read messages on a goroutine of their own need from it.
+type backgroundConn interface {
+	spawn(func())
+	disconnectAfterReadError(what string, err error)
+	// These need client.mu.
+	isClosingLocked() bool
+	noteProgress()
+	wakeWriter()
+}
+
+// spawn runs f on a goroutine for which the connection waits when it ends.
+func (c *client) spawn(f func()) {
+	c.wg.Go(func() {
+		defer c.recoverPanic()
+		f()
+	})
+}
+
+func (c *client) isClosingLocked() bool { return c.out.closing }

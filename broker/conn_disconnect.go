@@ -86,6 +86,12 @@ func (c *client) disconnect(s closeInfo) {
 	c.wakeWriterToClose()
 }
 
+// disconnectAfterReadError ends a connection for which something could not be read from disk.
+func (c *client) disconnectAfterReadError(what string, err error) {
+	c.b.log.Error("failed to read "+what+"; disconnecting the client", "client", c.id, "err", err)
+	c.disconnect(closeInfo{reason: codec.ReasonUnspecifiedError, will: true, cause: fsm.ReasonServerError, detail: what + " could not be read"})
+}
+
 // releaseAndDisconnect is like disconnect, but holds DISCONNECT back until the disconnect record is applied.
 // Otherwise the client could reach another node first, where its claim would be a takeover and publish the
 // will. It may block while the node's proposal queue is full.
@@ -129,7 +135,7 @@ func (c *client) addSessionProgress(rel *logpb.Release) {
 	o := &c.out
 	rel.Client, rel.Epoch = c.id, c.epoch
 	rel.Cursor, rel.Inflight = uint64(o.currentCursor()), o.inflightRecords()
-	rel.Replayed, rel.Playbacks = o.takeScanProgress(true), o.replays.takeCursors(true)
+	rel.Replayed, rel.Playbacks, o.progressed = o.retained.takeProgress(true), o.replays.takeCursors(true), false
 	rel.Receipts = c.finalReceiptReport()
 	if o.member != nil {
 		oldest, newest := o.unfinishedJobs()
@@ -264,8 +270,8 @@ func (c *client) closeAndWait() {
 		c.sock.closeRaw()
 	}
 	c.wg.Wait()
-	o.pinned.release()   // closing is set, so nothing changes the field
-	c.releasePooledBuf() // or the sweeper's interruptRead would end the lingering early
+	o.retained.pinned.release() // closing is set, so nothing changes the field
+	c.releasePooledBuf()        // or the sweeper's interruptRead would end the lingering early
 	c.sock.linger(c.b.lingerLimiter)
 	c.mu.Lock()
 	o.closed = true

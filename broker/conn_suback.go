@@ -105,6 +105,6 @@ func (c *client) sendSubAcks(a subAcks) {
 	for _, f := range a.retained {
 		f.subackQueued = true
 	}
-	c.startRetainedLoop()
+	c.out.retained.start()
 	c.unblockReplays(a.historyFilters)
 }

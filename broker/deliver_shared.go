@@ -148,8 +148,8 @@ func (c *client) isHandedOver(upTo session.Pos, late bool) bool {
 		return false
 	}
 	unsent := o.behind && o.readPos < upTo || hasSharedMessage(&o.queue, upTo) ||
-		slices.ContainsFunc(o.retained, func(f *retainedDelivery) bool { return hasSharedMessage(&f.deferred, upTo) })
-	return !unsent || late && (o.inflight.len() >= c.window || len(o.retained) > 0 || c.bridge)
+		slices.ContainsFunc(o.retained.deliveries, func(f *retainedDelivery) bool { return hasSharedMessage(&f.deferred, upTo) })
+	return !unsent || late && (o.inflight.len() >= c.window || o.retained.isActive() || c.bridge)
 }
 
 // hasSharedMessage reports whether q holds a message of a share group at or before a position.

@@ -59,8 +59,7 @@ func (c *client) holdBackJobs(until int64) {
 	o := &c.out
 	before := c.groupWindow()
 	if o.member.suspects.holdUntil = until; c.groupWindow() != before {
-		o.progressed = true
-		c.scheduleProgress()
+		c.noteProgress()
 	}
 	if until != 0 {
 		c.wakeOnSweep.Store(true) // The time may run out, or the job in flight may become skipped.

@@ -51,7 +51,7 @@ func (c *client) startWriter() {
 // wakeIfSendable wakes the writer if messages wait that an acknowledgement may have unblocked.
 func (c *client) wakeIfSendable() {
 	o := &c.out
-	if o.queue.len() > 0 || o.pending.canPop() || o.behind || len(o.retained) > 0 || o.replays.heldBytes() > 0 {
+	if o.queue.len() > 0 || o.pending.canPop() || o.behind || o.retained.isActive() || o.replays.heldBytes() > 0 {
 		c.wakeWriter()
 	}
 }
@@ -218,7 +218,7 @@ func (c *client) fillBuffer(b []byte) []byte {
 		}
 	}
 	c.updateBacklog()
-	if len(o.retained) > 0 || o.member != nil && o.member.waiters > 0 {
+	if o.retained.isActive() || o.member != nil && o.member.waiters > 0 {
 		c.cond.Broadcast()
 	}
 	return b
@@ -364,7 +364,7 @@ func (c *client) dropMessage(reason string, m *outMessage) {
 		c.settle(m.pos, m.copyID)
 	}
 	if m.retained != nil {
-		c.settleRetained(m.retained)
+		c.out.retained.settle(m.retained)
 	}
 	if m.replayed != nil {
 		c.settleReplayed(m.replayed)

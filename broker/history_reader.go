@@ -149,8 +149,8 @@ func (c *client) historyLoop() {
 func (c *client) awaitHistoryTurn(took time.Duration) (p *historyReplay, q playback.Query) {
 	c.mu.Lock()
 	o, queue := &c.out, &c.b.longScans
-	queue.join(c, time.Since(c.b.start)+took*time.Duration(queue.len()))
-	for p = c.nextReplayToRead(); p != nil && !queue.isFirst(c); p = c.nextReplayToRead() {
+	queue.join(&c.cond, time.Since(c.b.start)+took*time.Duration(queue.len()))
+	for p = c.nextReplayToRead(); p != nil && !queue.isFirst(&c.cond); p = c.nextReplayToRead() {
 		c.cond.Wait()
 	}
 	if o.replays.reading = p != nil; p != nil {
@@ -162,14 +162,14 @@ func (c *client) awaitHistoryTurn(took time.Duration) (p *historyReplay, q playb
 	}
 	c.mu.Unlock()
 	if p == nil {
-		queue.leaveAndWakeNext(c)
+		queue.leaveAndWakeNext(&c.cond)
 	}
 	return p, q
 }
 
 // readHistoryPage runs q, and then gives up the turn in the scan queue that awaitHistoryTurn acquired.
 func (c *client) readHistoryPage(q playback.Query) (playback.Page, error) {
-	defer c.b.longScans.leaveAndWakeNext(c)
+	defer c.b.longScans.leaveAndWakeNext(&c.cond)
 	return c.b.deps.History.Read(q)
 }
 
@@ -204,7 +204,7 @@ func (c *client) bufferPage(p *historyReplay, from playback.Cursor, page *playba
 // send. A quarter of the Receive Maximum stays free for other messages. The caller holds mu.
 func (c *client) enqueueFromHistory() {
 	o, pl := &c.out, c.out.replays
-	if pl.count == 0 || o.queue.len() > 0 || o.behind || len(o.retained) > 0 || o.inflight.len() >= max(c.window*3/4, 1) {
+	if pl.count == 0 || o.queue.len() > 0 || o.behind || o.retained.isActive() || o.inflight.len() >= max(c.window*3/4, 1) {
 		return
 	}
 	for range pl.all {

@@ -23,7 +23,7 @@ const (
 func (c *client) shouldCatchUp() bool {
 	o := &c.out
 	return o.behind && !o.closing && o.queue.len() < max(o.chunkSize/2, 1) && c.canPrefetch(o.queueBytes) &&
-		(len(o.retained) == 0 || !o.retained[0].caughtUp)
+		(!o.retained.isActive() || !o.retained.deliveries[0].caughtUp)
 }
 
 // markBehind makes the writer read the session's stored queue at least up to pos, where a message was added
@@ -76,8 +76,8 @@ func (c *client) enqueueChunk(queued []fsm.Queued, at session.Pos, limit int) {
 	}
 	// Messages that are newer than a SUBSCRIBE wait until its retained messages are queued.
 	barrier := session.Pos(0)
-	if len(o.retained) > 0 {
-		barrier = o.retained[0].at
+	if o.retained.isActive() {
+		barrier = o.retained.deliveries[0].at
 	}
 	bytes := 0
 	for i := range queued {
@@ -113,7 +113,7 @@ func (c *client) enqueueChunk(queued []fsm.Queued, at session.Pos, limit int) {
 // stored queue has been read. Each would otherwise cost a read that visits all the session's subscriptions.
 func (c *client) unblockRetained(pos session.Pos) {
 	o := &c.out
-	for _, f := range o.retained {
+	for _, f := range o.retained.deliveries {
 		if f.at > pos {
 			break
 		}
@@ -222,7 +222,7 @@ func (o *outgoing) isQueuedQoS0(pos session.Pos) bool {
 func (c *client) skipStored(pos session.Pos) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if o := &c.out; !o.behind && !o.closing && len(o.retained) == 0 && pos > o.readPos {
+	if o := &c.out; !o.behind && !o.closing && !o.retained.isActive() && pos > o.readPos {
 		c.trackUnacked(pos, 0)
 		c.settle(pos, 0)
 	}

@@ -142,7 +142,7 @@ func (c *client) dropOldest(keep int) bool {
 	}
 	c.addToReport(&c.droppedFull, lost)
 	c.updateBacklog()
-	if len(o.retained) > 0 {
+	if o.retained.isActive() {
 		c.cond.Broadcast()
 	}
 	c.wakeIfSendable()

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
@@ -50,13 +49,9 @@ type outgoing struct {
 	sending, rest []byte
 	charge        backlogCharge
 
-	// retained lists the unfinished retained deliveries, oldest first. Messages that are published
-	// meanwhile wait in the deferred queues of the last one, or in the stored queue if the connection is behind.
-	retained        []*retainedDelivery
-	pinned          *pinnedView // the view of retained[0], or nil
-	deferredCount   int         // QoS 1 and 2 messages in the deferred queues
-	readingRetained bool        // retainedLoop is running
-	subacks         []subAcks   // SUBACKs and UNSUBACKs that wait for other nodes
+	retained      retainedSender
+	deferredCount int       // QoS 1 and 2 messages in the deferred queues of retained
+	subacks       []subAcks // SUBACKs and UNSUBACKs that wait for other nodes
 
 	// While behind is set, durable messages after readPos are read from the store. lastUnread is the
 	// newest one that was left there for this reason.
@@ -74,13 +69,8 @@ type outgoing struct {
 	receipts      *pendingReceipts // nil until there is something to report
 	cursor        session.Pos      // the cursor that was last reported
 	reportPending bool             // the client is in Broker.progress
-	// scans are the unfinished retained scans, by filter.
-	scans        map[string]*retainedScan
-	stoppedScans int // scans stopped since the last compactRetained
 	// progressed is set when there is other progress to report than the cursor's.
 	progressed bool
-	nextScanAt time.Time     // no retained messages are read before this time
-	scanDue    time.Duration // priority of the next read in the scan queue; 0 if it need not wait
 
 	replays *clientReplays // nil until the client subscribes to $history
 
@@ -122,7 +112,7 @@ type qos0Entry struct {
 // privateBuffer returns an empty slice with capacity for need bytes that only this client gets. If possible
 // it directly follows the last QoS 0 entry, so that the two merge. New buffers double, to waste little.
 func (o *outgoing) privateBuffer(need int) []byte {
-	if n := o.qos0.len(); n > 0 && len(o.retained) == 0 && o.qos0.at(n-1).private {
+	if n := o.qos0.len(); n > 0 && !o.retained.isActive() && o.qos0.at(n-1).private {
 		last := o.qos0.at(n - 1).frames
 		if cap(last)-len(last) >= need {
 			return last[len(last):]
@@ -225,7 +215,7 @@ func (c *client) pushQoS0(p qos0Entry) {
 		o.copySmallEntry(&p)
 	}
 	p.after = c.lastUnreadPos()
-	if n := o.qos0.len(); n > 0 && len(o.retained) == 0 {
+	if n := o.qos0.len(); n > 0 && !o.retained.isActive() {
 		if last := o.qos0.at(n - 1); last.seq == o.seq && last.after == p.after && last.tryExtend(&p) {
 			c.updateBacklog()
 			return
@@ -235,8 +225,8 @@ func (c *client) pushQoS0(p qos0Entry) {
 		c.chargeShared(p.sharedData())
 	}
 	c.updateBacklog()
-	if n := len(o.retained); n > 0 {
-		o.appendQoS0(&o.retained[n-1].deferredQoS0, p)
+	if f := o.retained.last(); f != nil {
+		o.appendQoS0(&f.deferredQoS0, p)
 		return
 	}
 	o.appendQoS0(&o.qos0, p)
@@ -272,8 +262,8 @@ func (c *client) pushMessage(m outMessage) {
 		m.frame = nil // It would be a second copy that the backlog does not count.
 	}
 	c.updateBacklog()
-	if n := len(o.retained); n > 0 && (!m.durable || !o.behind) {
-		o.appendMessage(&o.retained[n-1].deferred, m)
+	if f := o.retained.last(); f != nil && (!m.durable || !o.behind) {
+		o.appendMessage(&f.deferred, m)
 		o.deferredCount++
 		return
 	}
@@ -315,6 +305,12 @@ func (c *client) scheduleProgress() {
 	c.b.progress.add(c)
 }
 
+// noteProgress schedules a report of progress other than the cursor's. The caller holds mu.
+func (c *client) noteProgress() {
+	c.out.progressed = true
+	c.scheduleProgress()
+}
+
 // nextPacketID returns a packet ID that is neither in flight nor reserved for a retransmission.
 func (o *outgoing) nextPacketID() uint16 {
 	for {
@@ -350,7 +346,7 @@ func (c *client) handlePuback(id uint16, reason byte) {
 		c.settle(f.pos, f.copyID)
 	}
 	if f.retained != nil {
-		c.settleRetained(f.retained)
+		c.out.retained.settle(f.retained)
 	}
 	if f.replayed != nil {
 		c.settleReplayed(f.replayed)
@@ -391,7 +387,7 @@ func (o *outgoing) inflightRecords() []*logpb.Inflight {
 			add(at.pos, at.copyID, 0)
 		}
 	}
-	for _, p := range o.scans {
+	for _, p := range o.retained.scans {
 		for i := range p.unacked.len() {
 			if t := *p.unacked.at(i); t.done && t.pos != 0 {
 				add(t.pos, 0, 0)

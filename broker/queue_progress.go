@@ -165,7 +165,7 @@ func (b *Broker) submitProgress(list []*logpb.SessionProgress, clients []*client
 			} else if c.inProcess != nil {
 				c.inProcess.pruneExpired(list[i].Cursor)
 			}
-			c.scanProgressDone(list[i].Replayed, r)
+			c.out.retained.reportDone(list[i].Replayed, r)
 			c.receiptReportDone(list[i].Receipts, r.Err)
 		}
 	})
@@ -184,7 +184,7 @@ func (c *client) takeProgress(urgent bool) *logpb.SessionProgress {
 	}
 	r := &logpb.SessionProgress{Client: c.id, Epoch: c.epoch, Cursor: uint64(p), Expired: c.expiredUpTo(p)}
 	if o.progressed {
-		r.Replayed, r.Playbacks = o.takeScanProgress(false), o.replays.takeCursors(false)
+		r.Replayed, r.Playbacks, o.progressed = o.retained.takeProgress(false), o.replays.takeCursors(false), false
 	}
 	c.addMemberProgress(r)
 	if due {

@@ -78,7 +78,7 @@ func (c *client) restoreOutgoing(cl *fsm.Claimed) {
 			c.resumeQoS2(out)
 		}
 	}
-	c.resumeScans(cl.Replays)
+	c.out.retained.resume(cl.Replays)
 	// libmosquitto keeps a second copy of a retransmitted QoS 2 message, and would deliver it in place
 	// of the next message with that packet ID.
 	if cl.Present && c.inProcess == nil && slices.ContainsFunc(cl.Subscriptions, func(s session.Subscription) bool { return s.QoS == 2 }) {

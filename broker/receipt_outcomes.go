@@ -185,7 +185,7 @@ func (c *client) expectRetained(pos session.Pos) {
 // retainedQueuedUpTo returns the position up to which the retained messages of all SUBSCRIBEs are queued.
 func (o *outgoing) retainedQueuedUpTo() session.Pos {
 	r := o.receipts
-	if len(o.retained) > 0 && o.retained[0].at <= r.subscribed {
+	if o.retained.isActive() && o.retained.deliveries[0].at <= r.subscribed {
 		return r.retainedDone
 	}
 	return r.subscribed

@@ -99,7 +99,7 @@ func (c *client) unsubscribeListed(filters []string) error {
 	return c.submitSubChange(nil, filters, func(session.Pos) {
 		for _, f := range filters {
 			c.b.removeSubscription(c, f)
-			c.stopRetained(f)
+			c.out.retained.stop(f)
 		}
 	})
 }

@@ -3,13 +3,53 @@ package broker
 import (
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/mqcluster/mqcluster/fsm"
-	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
+
+// retainedSender reads the retained messages for a connection's subscriptions, and keeps track of how far it has come.
+// client.mu guards it.
+type retainedSender struct {
+	conn retainedConn
+	cond *sync.Cond // client.cond, whose lock is client.mu
+	b    *Broker
+	rate int // Config.RetainedRate
+
+	// deliveries lists the unfinished ones, oldest first. Messages that are published meanwhile wait in the
+	// deferred queues of the last one, or in the stored queue if the connection is behind.
+	deliveries   []*retainedDelivery
+	pinned       *pinnedView              // the view of deliveries[0], or nil
+	reading      bool                     // retainedLoop is running
+	scans        map[string]*retainedScan // the unfinished ones, by filter
+	stoppedScans int                      // scans stopped since the last compact
+	nextScanAt   time.Time                // no retained messages are read before this time
+	scanDue      time.Duration            // priority of the next read in the scan queue; 0 if it need not wait
+}
+
+// retainedConn is the connection that gets the messages of a retainedSender.
+type retainedConn interface {
+	backgroundConn
+	enqueueRetained(*retainedScan, retainedMessage) bool
+	// These need client.mu.
+	shouldCatchUp() bool
+	shouldPauseScan() bool
+	enqueueDeferred(*retainedDelivery)
+}
+
+// isActive reports whether a delivery is unfinished, so that newer messages must wait.
+func (s *retainedSender) isActive() bool { return len(s.deliveries) > 0 }
+
+// last returns the newest unfinished delivery, or nil.
+func (s *retainedSender) last() *retainedDelivery {
+	if !s.isActive() {
+		return nil
+	}
+	return s.deliveries[len(s.deliveries)-1]
+}
 
 // retainedDelivery sends the retained messages for one burst of SUBSCRIBE packets. They are read in chunks,
 // and after pinTimeout each chunk uses a new view of the store, so that a slow client holds none open. A
@@ -41,7 +81,6 @@ const (
 // addRetainedDelivery schedules the retained messages for subscriptions that became active at position at. It
 // returns list with the new delivery appended, or unchanged if no request wants retained messages.
 func (c *client) addRetainedDelivery(list []*retainedDelivery, reqs []*filterRequest, at session.Pos) []*retainedDelivery {
-	f := &retainedDelivery{at: at}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	o := &c.out
@@ -54,112 +93,114 @@ func (c *client) addRetainedDelivery(list []*retainedDelivery, reqs []*filterReq
 	if !slices.ContainsFunc(reqs, (*filterRequest).wantsRetained) {
 		return list
 	}
+	return append(list, o.retained.add(reqs, at, c.isResumable(), !o.behind))
+}
+
+// add appends the delivery for reqs. caughtUp says that all stored messages before at are in the send queue.
+func (s *retainedSender) add(reqs []*filterRequest, at session.Pos, isResumable, caughtUp bool) *retainedDelivery {
+	f := &retainedDelivery{at: at, caughtUp: caughtUp}
 	for _, r := range reqs {
 		switch {
 		case r.noRetained:
-			o.stopScan(r.Filter) // that of the subscription which r replaces
+			s.stopScan(r.Filter) // that of the subscription which r replaces
 		case r.wantsRetained():
-			p := &retainedScan{Subscription: r.Subscription, at: at, durable: r.durable && r.QoS > 0 && c.expiry > 0}
+			p := &retainedScan{Subscription: r.Subscription, at: at, durable: r.durable && r.QoS > 0 && isResumable}
 			f.scans = append(f.scans, p)
-			o.addScan(p)
+			s.addScan(p)
 		}
 	}
-	f.caughtUp = !o.behind
-	if len(o.retained) == 0 && len(f.scans) > 0 {
-		f.pinned = pinView(c.b.deps.Log.View(), at)
-		o.pinned = f.pinned
+	if len(s.deliveries) == 0 && len(f.scans) > 0 {
+		f.pinned = pinView(s.b.deps.Log.View(), at)
+		s.pinned = f.pinned
 	}
-	o.retained = append(o.retained, f)
-	o.compactRetained()
-	return append(list, f)
+	s.deliveries = append(s.deliveries, f)
+	s.compact()
+	return f
 }
 
-// compactRetained removes stopped scans once they outnumber the others. A client that keeps subscribing while
+// compact removes stopped scans once they outnumber the others. A client that keeps subscribing while
 // its first retained delivery waits for acknowledgements would otherwise pile them up without limit. The
 // first delivery is in use by retainedLoop and is left alone.
-func (o *outgoing) compactRetained() {
-	if o.stoppedScans <= len(o.scans)+maxBurstFilters {
+func (s *retainedSender) compact() {
+	if s.stoppedScans <= len(s.scans)+maxBurstFilters {
 		return
 	}
-	o.stoppedScans = 0
-	rest := slices.DeleteFunc(o.retained[1:], func(f *retainedDelivery) bool {
+	s.stoppedScans = 0
+	rest := slices.DeleteFunc(s.deliveries[1:], func(f *retainedDelivery) bool {
 		f.scans = slices.Clone(slices.DeleteFunc(f.scans, func(p *retainedScan) bool { return p.stopped }))
 		return len(f.scans)+f.deferredQoS0.len()+f.deferred.len() == 0
 	})
-	o.retained = o.retained[:1+len(rest)]
+	s.deliveries = s.deliveries[:1+len(rest)]
 }
 
-// startRetainedLoop starts the goroutine for retained messages if it has work and is idle. Deliveries without a scan
-// need none. The caller holds mu.
-func (c *client) startRetainedLoop() {
-	for o := &c.out; !o.readingRetained && len(o.retained) > 0; {
-		if f := o.retained[0]; len(f.scans) == 0 && f.subackQueued && f.caughtUp {
-			c.removeRetained(f)
+// start starts the goroutine for retained messages if it has work and is idle. Deliveries without a scan
+// need none. The caller holds client.mu.
+func (s *retainedSender) start() {
+	for !s.reading && len(s.deliveries) > 0 {
+		if f := s.deliveries[0]; len(f.scans) == 0 && f.subackQueued && f.caughtUp {
+			s.remove(f)
 			continue
 		}
-		o.readingRetained = true
-		c.wg.Go(c.retainedLoop)
+		s.reading = true
+		s.conn.spawn(s.retainedLoop)
 	}
 }
 
 // retainedLoop is the goroutine that queues the retained messages of the client's SUBSCRIBEs, in order.
-func (c *client) retainedLoop() {
-	defer c.recoverPanic()
-	c.b.retainedReaders.Add(1)
-	defer c.b.retainedReaders.Add(-1)
-	for f := c.awaitNextRetained(); f != nil; f = c.awaitNextRetained() {
+func (s *retainedSender) retainedLoop() {
+	s.b.retainedReaders.Add(1)
+	defer s.b.retainedReaders.Add(-1)
+	for f := s.awaitNext(); f != nil; f = s.awaitNext() {
 		for _, p := range f.scans {
-			if err := c.runScan(p, f.pinned); err != nil {
-				c.b.log.Error("failed to read retained messages; disconnecting the client", "client", c.id, "err", err)
-				c.disconnect(closeInfo{reason: codec.ReasonUnspecifiedError, will: true, cause: fsm.ReasonServerError, detail: "retained messages could not be read"})
+			if err := s.runScan(p, f.pinned); err != nil {
+				s.conn.disconnectAfterReadError("retained messages", err)
 				return
 			}
-			c.finishScan(p)
+			s.finishScan(p)
 		}
 		f.pinned.release()
-		c.finishRetained(f)
+		s.finish(f)
 	}
 }
 
-// awaitNextRetained returns the first retained delivery once all earlier messages are queued. It returns nil,
+// awaitNext returns the first retained delivery once all earlier messages are queued. It returns nil,
 // which ends retainedLoop, if the connection is closing or no delivery has had its SUBACK.
-func (c *client) awaitNextRetained() *retainedDelivery {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	o := &c.out
-	for !o.closing && len(o.retained) > 0 && o.retained[0].subackQueued {
-		if o.retained[0].caughtUp {
-			return o.retained[0]
+func (s *retainedSender) awaitNext() *retainedDelivery {
+	s.cond.L.Lock()
+	defer s.cond.L.Unlock()
+	for !s.conn.isClosingLocked() && len(s.deliveries) > 0 && s.deliveries[0].subackQueued {
+		if s.deliveries[0].caughtUp {
+			return s.deliveries[0]
 		}
 		// The writer must first read the stored queue up to here. If it cannot yet, acknowledgements will
 		// wake it. Waking it now would spin, because an idle writer wakes this goroutine.
-		if c.shouldCatchUp() {
-			c.wakeWriter()
+		if s.conn.shouldCatchUp() {
+			s.conn.wakeWriter()
 		}
-		c.cond.Wait()
+		s.cond.Wait()
 	}
-	o.readingRetained = false
+	s.reading = false
 	return nil
 }
 
 // runScan queues all the retained messages that match one filter, a chunk at a time. It blocks on the client.
-func (c *client) runScan(p *retainedScan, pinned *pinnedView) error {
+func (s *retainedSender) runScan(p *retainedScan, pinned *pinnedView) error {
 	limit := maxRetainedChunk
-	if r := c.cfg.RetainedRate; r > 0 {
+	if r := s.rate; r > 0 {
 		limit = min(max(r/minScansPerSecond, 1), maxRetainedChunk)
 	}
-	for c.awaitScanCapacity(p) {
-		got, more, err := c.readRetained(p, pinned, limit)
+	for s.awaitScanCapacity(p) {
+		got, more, err := s.read(p, pinned, limit)
 		if err != nil {
 			return err
 		}
 		for _, g := range got {
-			if !c.enqueueRetained(p, g) {
+			if !s.conn.enqueueRetained(p, g) {
 				return nil
 			}
 		}
 		if !more {
-			c.queueRetainedSys(p)
+			s.queueSys(p)
 			return nil
 		}
 	}
@@ -168,22 +209,21 @@ func (c *client) runScan(p *retainedScan, pinned *pinnedView) error {
 
 // awaitScanCapacity waits until the send queues have space and the rate limit allows another read of retained
 // messages. It returns false if the scan was stopped or the connection is closing.
-func (c *client) awaitScanCapacity(p *retainedScan) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	o := &c.out
-	if wait := time.Until(o.nextScanAt); wait > 0 {
+func (s *retainedSender) awaitScanCapacity(p *retainedScan) bool {
+	s.cond.L.Lock()
+	defer s.cond.L.Unlock()
+	if wait := time.Until(s.nextScanAt); wait > 0 {
 		t := time.AfterFunc(wait, func() {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			c.cond.Broadcast()
+			s.cond.L.Lock()
+			defer s.cond.L.Unlock()
+			s.cond.Broadcast()
 		})
 		defer t.Stop()
 	}
-	for !o.closing && !p.stopped && (c.shouldPauseScan() || time.Now().Before(o.nextScanAt)) {
-		c.cond.Wait()
+	for !s.conn.isClosingLocked() && !p.stopped && (s.conn.shouldPauseScan() || time.Now().Before(s.nextScanAt)) {
+		s.cond.Wait()
 	}
-	return !o.closing && !p.stopped
+	return !s.conn.isClosingLocked() && !p.stopped
 }
 
 // shouldPauseScan reports whether the send queues hold too much for more retained messages to be read.
@@ -193,10 +233,10 @@ func (c *client) shouldPauseScan() bool {
 	return n >= maxRetainedChunk || n > 0 && !c.canPrefetch(o.queueBytes+o.qos0Bytes)
 }
 
-// readRetained reads the scan's next retained messages: at most limit, and about chunkBytes. more reports
+// read reads the scan's next retained messages: at most limit, and about chunkBytes. more reports
 // whether others may follow. It may block on the scan queue and the store.
-func (c *client) readRetained(p *retainedScan, pinned *pinnedView, limit int) (got []retainedMessage, more bool, err error) {
-	wanted, done := c.awaitScanTurn(p)
+func (s *retainedSender) read(p *retainedScan, pinned *pinnedView, limit int) (got []retainedMessage, more bool, err error) {
+	wanted, done := s.awaitScanTurn(p)
 	defer done()
 	if !wanted {
 		return nil, true, nil // awaitScanCapacity ends the scan.
@@ -211,7 +251,7 @@ func (c *client) readRetained(p *retainedScan, pinned *pinnedView, limit int) (g
 		})
 	}
 	if !pinned.read(read) {
-		v := c.b.deps.Log.View()
+		v := s.b.deps.Log.View()
 		read(v)
 		err = errors.Join(err, v.Close())
 	}
@@ -221,7 +261,7 @@ func (c *client) readRetained(p *retainedScan, pinned *pinnedView, limit int) (g
 	if n := len(got); n > 0 {
 		p.after = topics.AppendTopicKey(nil, got[n-1].m.Topic)
 	}
-	c.scheduleNextScan(len(got), time.Since(began))
+	s.scheduleNextScan(len(got), time.Since(began))
 	return got, more, nil
 }
 
@@ -234,28 +274,28 @@ const maxScanLead = 5 * time.Millisecond
 
 // scheduleNextScan applies Config.RetainedRate after a read of n retained messages: it sets the time of the
 // next read and, if this one was slow, its priority in the scan queue.
-func (c *client) scheduleNextScan(n int, took time.Duration) {
-	r := c.cfg.RetainedRate
+func (s *retainedSender) scheduleNextScan(n int, took time.Duration) {
+	r := s.rate
 	if r <= 0 {
 		return
 	}
-	readers := time.Duration(c.b.retainedReaders.Load())
+	readers := time.Duration(s.b.retainedReaders.Load())
 	wait := time.Duration(n) * time.Second / time.Duration(r) * max(readers, maxFullRateClients) / maxFullRateClients
 	var due time.Duration
 	if took > slowScanTime {
 		// Clients with cheaper reads go first, but the due time keeps the others from starving.
-		wait, due = max(wait, took), time.Since(c.b.start)+took*readers
+		wait, due = max(wait, took), time.Since(s.b.start)+took*readers
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	o, from := &c.out, time.Now()
+	s.cond.L.Lock()
+	defer s.cond.L.Unlock()
+	from := time.Now()
 	if took <= slowScanTime {
 		from = from.Add(-maxScanLead)
 	}
-	if o.nextScanAt.After(from) {
-		from = o.nextScanAt
+	if s.nextScanAt.After(from) {
+		from = s.nextScanAt
 	}
-	o.nextScanAt, o.scanDue = from.Add(wait), due
+	s.nextScanAt, s.scanDue = from.Add(wait), due
 }
 
 // enqueueRetained adds one retained message to the send queue, or skips it if the client must not get it. It
@@ -287,7 +327,7 @@ func (c *client) enqueueRetained(p *retainedScan, g retainedMessage) bool {
 		p.resumed && qos == 0, // An earlier connection may have sent it.
 		p.NoLocal && m.Publisher == c.id,
 		!c.checkRetainedDeliverable(m, qos, &mg):
-		c.skipRetained(p, m.Topic, pos)
+		c.out.retained.skip(p, m.Topic, pos)
 		return true
 	}
 	c.b.n.retained.Add(1)
@@ -295,7 +335,7 @@ func (c *client) enqueueRetained(p *retainedScan, g retainedMessage) bool {
 		o.qos0Count++
 		o.qos0Bytes += m.Size()
 		o.appendQoS0(&o.qos0, qos0Entry{m: m, n: 1, ids: ids, retain: true})
-		c.skipRetained(p, m.Topic, 0)
+		c.out.retained.skip(p, m.Topic, 0)
 	} else {
 		if logged {
 			o.markRetainedLogged(pos)
@@ -323,21 +363,28 @@ func (c *client) checkRetainedDeliverable(m *session.Message, qos byte, mg *merg
 	return c.checkDeliverable(m, qos, mg)
 }
 
-func (c *client) finishRetained(f *retainedDelivery) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.out.closing {
-		c.removeRetained(f)
+func (s *retainedSender) finish(f *retainedDelivery) {
+	s.cond.L.Lock()
+	defer s.cond.L.Unlock()
+	if !s.conn.isClosingLocked() {
+		s.remove(f)
 	}
 }
 
-// removeRetained removes f, the first retained delivery, and queues the messages that it deferred. The caller holds mu.
-func (c *client) removeRetained(f *retainedDelivery) {
+// remove removes f, the first retained delivery, and queues the messages that it deferred. The caller holds client.mu.
+func (s *retainedSender) remove(f *retainedDelivery) {
+	s.deliveries[0], s.deliveries = nil, s.deliveries[1:]
+	if len(s.deliveries) == 0 {
+		s.deliveries, s.stoppedScans, s.pinned = nil, 0, nil
+	}
+	s.conn.enqueueDeferred(f)
+}
+
+// enqueueDeferred queues the messages that waited for f, which has just been removed. The caller holds mu.
+func (c *client) enqueueDeferred(f *retainedDelivery) {
 	o := &c.out
-	o.retained[0], o.retained = nil, o.retained[1:]
 	o.deferredCount -= f.deferred.len()
-	if len(o.retained) == 0 {
-		o.retained, o.stoppedScans, o.pinned = nil, 0, nil
+	if !o.retained.isActive() {
 		o.discardResumedRetained()
 	}
 	o.appendDeferred(&f.deferredQoS0, &f.deferred)

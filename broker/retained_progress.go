@@ -38,45 +38,44 @@ type retainedAck struct {
 	done bool
 }
 
-// resumeScans restores the retained deliveries that earlier connections did not finish. The caller holds mu.
-func (c *client) resumeScans(list []session.Replay) {
-	o := &c.out
+// resume restores the retained deliveries that earlier connections did not finish. The caller holds client.mu.
+func (s *retainedSender) resume(list []session.Replay) {
 	for _, r := range list {
-		n := len(o.retained)
-		if n == 0 || o.retained[n-1].at != r.At {
-			o.retained = append(o.retained, &retainedDelivery{at: r.At, subackQueued: true})
+		n := len(s.deliveries)
+		if n == 0 || s.deliveries[n-1].at != r.At {
+			s.deliveries = append(s.deliveries, &retainedDelivery{at: r.At, subackQueued: true})
 			n++
 		}
 		p := &retainedScan{Subscription: r.Subscription, at: r.At, after: r.After, acked: r.After, resumed: true, durable: true}
-		o.retained[n-1].scans = append(o.retained[n-1].scans, p)
-		o.addScan(p)
+		s.deliveries[n-1].scans = append(s.deliveries[n-1].scans, p)
+		s.addScan(p)
 	}
 }
 
 // addScan registers p as its filter's retained scan, and stops any earlier one. The caller holds client.mu.
-func (o *outgoing) addScan(p *retainedScan) {
-	o.stopScan(p.Filter)
-	if o.scans == nil {
-		o.scans = map[string]*retainedScan{}
+func (s *retainedSender) addScan(p *retainedScan) {
+	s.stopScan(p.Filter)
+	if s.scans == nil {
+		s.scans = map[string]*retainedScan{}
 	}
-	o.scans[p.Filter] = p
+	s.scans[p.Filter] = p
 }
 
 // stopScan cancels a filter's retained scan, and reports whether there was one. The caller holds client.mu.
-func (o *outgoing) stopScan(filter string) bool {
-	p := o.scans[filter]
+func (s *retainedSender) stopScan(filter string) bool {
+	p := s.scans[filter]
 	if p == nil {
 		return false
 	}
 	p.stopped = true
-	o.stoppedScans++
-	o.removeScan(p)
+	s.stoppedScans++
+	s.removeScan(p)
 	return true
 }
 
-func (o *outgoing) removeScan(p *retainedScan) {
-	if delete(o.scans, p.Filter); len(o.scans) == 0 {
-		o.scans = nil // A map never shrinks, so it is freed.
+func (s *retainedSender) removeScan(p *retainedScan) {
+	if delete(s.scans, p.Filter); len(s.scans) == 0 {
+		s.scans = nil // A map never shrinks, so it is freed.
 	}
 }
 
@@ -90,41 +89,39 @@ func (p *retainedScan) expectAck(topic string, pos session.Pos) *retainedAck {
 	return t
 }
 
-// skipRetained advances the scan's progress over a topic whose message needs no acknowledgement.
-func (c *client) skipRetained(p *retainedScan, topic string, pos session.Pos) {
+// skip advances the scan's progress over a topic whose message needs no acknowledgement.
+func (s *retainedSender) skip(p *retainedScan, topic string, pos session.Pos) {
 	if t := p.expectAck(topic, pos); t != nil {
-		c.settleRetained(t)
+		s.settle(t)
 	}
 }
 
-// settleRetained records that a retained message need not be sent again, because it was acknowledged or skipped
-// or the Raft log has its QoS 2 state, and advances the scan's progress. The caller holds mu.
-func (c *client) settleRetained(t *retainedAck) {
+// settle records that a retained message need not be sent again, because it was acknowledged or skipped
+// or the Raft log has its QoS 2 state, and advances the scan's progress. The caller holds client.mu.
+func (s *retainedSender) settle(t *retainedAck) {
 	t.done = true
 	p := t.scan
 	for p.unacked.len() > 0 && (*p.unacked.at(0)).done {
 		p.acked, p.moved = p.unacked.pop().key, true
 	}
 	if p.moved {
-		c.out.progressed = true
-		c.scheduleProgress()
+		s.conn.noteProgress()
 	}
 }
 
 // finishScan records that all retained messages of p were read. A durable scan stays until it is complete.
-func (c *client) finishScan(p *retainedScan) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.out.closing || p.stopped {
+func (s *retainedSender) finishScan(p *retainedScan) {
+	s.cond.L.Lock()
+	defer s.cond.L.Unlock()
+	if s.conn.isClosingLocked() || p.stopped {
 		return
 	}
 	if !p.durable {
-		c.out.removeScan(p)
+		s.removeScan(p)
 		return
 	}
 	p.allRead, p.moved = true, true
-	c.out.progressed = true
-	c.scheduleProgress()
+	s.conn.noteProgress()
 }
 
 // isComplete reports whether all the scan's retained messages have been read and settled.
@@ -134,11 +131,10 @@ func (p *retainedScan) progressRecord() *logpb.Replayed {
 	return &logpb.Replayed{Filter: p.Filter, At: uint64(p.at), After: p.acked, Done: p.isComplete()}
 }
 
-// takeScanProgress returns the progress of the retained scans that have advanced since the last report. With
+// takeProgress returns the progress of the retained scans that have advanced since the last report. With
 // all, which is for the disconnect record, it includes every scan that has made any progress.
-func (o *outgoing) takeScanProgress(all bool) (list []*logpb.Replayed) {
-	o.progressed = false
-	for _, p := range o.scans {
+func (s *retainedSender) takeProgress(all bool) (list []*logpb.Replayed) {
+	for _, p := range s.scans {
 		if p.moved || all && (len(p.acked) > 0 || p.allRead) {
 			p.moved = false
 			list = append(list, p.progressRecord())
@@ -148,25 +144,32 @@ func (o *outgoing) takeScanProgress(all bool) (list []*logpb.Replayed) {
 	return list
 }
 
-// scanProgressDone removes the completed retained scans after a progress report, or retries a failed report.
-func (c *client) scanProgressDone(list []*logpb.Replayed, r fsm.Result) {
+// reportDone removes the completed retained scans after a progress report, or retries a failed report.
+func (s *retainedSender) reportDone(list []*logpb.Replayed, r fsm.Result) {
 	if len(list) == 0 {
 		return
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	o := &c.out
+	s.cond.L.Lock()
+	defer s.cond.L.Unlock()
 	for _, l := range list {
-		switch p := o.scans[l.Filter]; {
+		switch p := s.scans[l.Filter]; {
 		case p == nil || l.At != uint64(p.at):
 		case r.Err != nil:
 			p.moved = true
 		case l.Done:
-			o.removeScan(p)
+			s.removeScan(p)
 		}
 	}
 	if r.Err != nil {
-		o.progressed = true
-		c.scheduleProgress()
+		s.conn.noteProgress()
+	}
+}
+
+// stop stops reading retained messages for a filter that is being unsubscribed [MQTT-3.10.4-2].
+func (s *retainedSender) stop(filter string) {
+	s.cond.L.Lock()
+	defer s.cond.L.Unlock()
+	if s.stopScan(filter) {
+		s.cond.Broadcast()
 	}
 }

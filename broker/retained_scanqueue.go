@@ -22,12 +22,12 @@ type scanQueue struct {
 
 // scanWaiter is a client in the scanQueue. The one with the earliest due time reads next.
 type scanWaiter struct {
-	c   *client
+	c   *sync.Cond    // its client.cond
 	due time.Duration // since the broker's start
 }
 
 // join inserts c by its due time, but never ahead of the client that is reading.
-func (l *scanQueue) join(c *client, due time.Duration) {
+func (l *scanQueue) join(c *sync.Cond, due time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	first := min(len(l.waiters), 1)
@@ -36,14 +36,14 @@ func (l *scanQueue) join(c *client, due time.Duration) {
 }
 
 // isFirst reports whether it is c's turn to read. c must have joined the queue.
-func (l *scanQueue) isFirst(c *client) bool {
+func (l *scanQueue) isFirst(c *sync.Cond) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.waiters[0].c == c
 }
 
 // leave removes c from the queue. If c was first, it returns the client that may read next, if any.
-func (l *scanQueue) leave(c *client) (next *client) {
+func (l *scanQueue) leave(c *sync.Cond) (next *sync.Cond) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	i := slices.IndexFunc(l.waiters, func(k scanWaiter) bool { return k.c == c })
@@ -54,11 +54,11 @@ func (l *scanQueue) leave(c *client) (next *client) {
 }
 
 // leaveAndWakeNext removes c and wakes the client that may read next. The caller must hold no client.mu.
-func (l *scanQueue) leaveAndWakeNext(c *client) {
+func (l *scanQueue) leaveAndWakeNext(c *sync.Cond) {
 	if next := l.leave(c); next != nil {
-		next.mu.Lock()
-		defer next.mu.Unlock()
-		next.cond.Broadcast()
+		next.L.Lock()
+		defer next.L.Unlock()
+		next.Broadcast()
 	}
 }
 
@@ -70,16 +70,16 @@ func (l *scanQueue) len() int {
 
 // awaitScanTurn waits for the client's turn in the scan queue, if its last retained read was slow. wanted is
 // false if the scan was stopped or the connection began to close meanwhile. done must always be called.
-func (c *client) awaitScanTurn(p *retainedScan) (wanted bool, done func()) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	o, queue := &c.out, &c.b.longScans
-	if o.scanDue == 0 {
+func (s *retainedSender) awaitScanTurn(p *retainedScan) (wanted bool, done func()) {
+	s.cond.L.Lock()
+	defer s.cond.L.Unlock()
+	queue := &s.b.longScans
+	if s.scanDue == 0 {
 		return true, func() {}
 	}
-	queue.join(c, o.scanDue)
-	for !o.closing && !p.stopped && !queue.isFirst(c) {
-		c.cond.Wait()
+	queue.join(s.cond, s.scanDue)
+	for !s.conn.isClosingLocked() && !p.stopped && !queue.isFirst(s.cond) {
+		s.cond.Wait()
 	}
-	return !o.closing && !p.stopped, func() { queue.leaveAndWakeNext(c) }
+	return !s.conn.isClosingLocked() && !p.stopped, func() { queue.leaveAndWakeNext(s.cond) }
 }

@@ -3,6 +3,7 @@ package broker
 import (
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 )
@@ -24,22 +25,25 @@ func testHeldUpLook(t *testing.T) {
 // The turn stays with the client that has it, and then goes to the one that is due first.
 func TestLooksInOrder(t *testing.T) {
 	var l scanQueue
-	turn := &client{id: "first"}
+	turn := new(sync.Cond)
+	names := map[*sync.Cond]string{turn: "first"}
 	l.join(turn, 9)
-	gone := new(client)
+	gone := new(sync.Cond)
 	l.join(gone, 2)
 	for _, due := range []time.Duration{5, 1, 3} {
-		l.join(&client{id: fmt.Sprint(int(due))}, due)
+		c := new(sync.Cond)
+		names[c] = fmt.Sprint(int(due))
+		l.join(c, due)
 	}
 	if next := l.leave(gone); next != nil {
-		t.Errorf("%s got the turn from one who did not have it", next.id)
+		t.Errorf("%s got the turn from one who did not have it", names[next])
 	}
 	var order []string
 	for ; turn != nil; turn = l.leave(turn) {
 		if !l.isFirst(turn) {
-			t.Errorf("%s does not have the turn", turn.id)
+			t.Errorf("%s does not have the turn", names[turn])
 		}
-		order = append(order, turn.id)
+		order = append(order, names[turn])
 	}
 	if want := []string{"first", "1", "3", "5"}; !slices.Equal(order, want) {
 		t.Errorf("turns went to %v, want %v", order, want)

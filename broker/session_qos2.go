@@ -70,7 +70,7 @@ func (c *client) onQoS2StatesApplied(r fsm.Result, states []*logpb.Out, rels []u
 			continue
 		}
 		if m.retained != nil {
-			c.settleRetained(m.retained) // from now on its QoS 2 state holds the retained message
+			c.out.retained.settle(m.retained) // from now on its QoS 2 state holds the retained message
 		}
 	}
 	c.wakeWriter()

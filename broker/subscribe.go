@@ -338,7 +338,7 @@ func (c *client) handleUnsubscribe(burst []*packets.Packet) error {
 		default:
 			c.awaitProposals()
 			c.b.removeSubscription(c, f.Filter)
-			c.stopRetained(f.Filter)
+			c.out.retained.stop(f.Filter)
 			c.stopReplay(f.Filter)
 		}
 	}
@@ -358,7 +358,7 @@ func (c *client) handleUnsubscribe(burst []*packets.Packet) error {
 			removedAt = r.Pos
 			for i, f := range u.Filters {
 				c.b.removeSubscription(c, f)
-				c.stopRetained(f)
+				c.out.retained.stop(f)
 				c.stopReplay(f)
 				if i < len(r.Found) && !r.Found[i] {
 					reasons[at[i]] = codec.ReasonNoSubscriptionExisted
@@ -379,15 +379,6 @@ func (c *client) handleUnsubscribe(burst []*packets.Packet) error {
 	}
 	c.queueSubAcks(subAcks{packets: c.encodeSubAcks(burst, packets.Unsuback, reasons), synced: handedOver})
 	return nil
-}
-
-// stopRetained stops reading retained messages for a filter that is being unsubscribed [MQTT-3.10.4-2].
-func (c *client) stopRetained(filter string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.out.stopScan(filter) {
-		c.cond.Broadcast()
-	}
 }
 
 // subscribeTransient activates subscriptions that have no stored queue, and returns the retained deliveries

@@ -27,13 +27,13 @@ func (b *Broker) SetSys(topic string, payload []byte) {
 	b.deliverQoS0(b.subscribersOf(b.sysMatches.Get(topic)), m)
 }
 
-// queueRetainedSys queues this node's $SYS values that match the new subscription r. They have no Raft log
+// queueSys queues this node's $SYS values that match the new subscription r. They have no Raft log
 // position, so they follow the stored retained messages under $SYS.
-func (c *client) queueRetainedSys(r *retainedScan) {
+func (s *retainedSender) queueSys(r *retainedScan) {
 	if !strings.HasPrefix(r.Filter, sysPrefix) {
 		return
 	}
-	b := c.b
+	b := s.b
 	var found []*session.Message
 	b.sysMu.RLock()
 	for topic, m := range b.sys {
@@ -43,7 +43,7 @@ func (c *client) queueRetainedSys(r *retainedScan) {
 	}
 	b.sysMu.RUnlock()
 	for _, m := range found {
-		if !c.enqueueRetained(r, retainedMessage{m: m}) {
+		if !s.conn.enqueueRetained(r, retainedMessage{m: m}) {
 			break
 		}
 	}
