@@ -174,6 +174,7 @@ func newClient(b *Broker, conn net.Conn, info ConnInfo) *client {
 	c := &client{identity: identity{b: b, info: info}, cfg: cfg, sock: socket{conn: conn}, done: make(chan struct{}), maxPacketIn: cfg.MaxPacketSize, receiveMax: cfg.ReceiveMaximum}
 	c.cond.L = &c.mu
 	c.limiter.b = b
+	c.out.receipts = receiptRecorder{conn: c, retained: &c.out.retained, b: b}
 	c.out.retained = retainedSender{conn: c, cond: &c.cond, b: b, rate: cfg.RetainedRate}
 	c.flow.stallTimeout = int64(cfg.StallTimeout)
 	c.flow.lastRead.Store(b.tick.Load())

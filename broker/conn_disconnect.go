@@ -136,7 +136,7 @@ func (c *client) addSessionProgress(rel *logpb.Release) {
 	rel.Client, rel.Epoch = c.id, c.epoch
 	rel.Cursor, rel.Inflight = uint64(o.currentCursor()), o.inflightRecords()
 	rel.Replayed, rel.Playbacks, o.progressed = o.retained.takeProgress(true), o.replays.takeCursors(true), false
-	rel.Receipts = c.finalReceiptReport()
+	rel.Receipts = c.out.receipts.finalReport(&c.out.inflight, c.user)
 	if o.member != nil {
 		oldest, newest := o.unfinishedJobs()
 		rel.Unsent, rel.UnfinishedJob, rel.LastJob = o.member.unsent, uint64(oldest), uint64(o.member.finished)
@@ -275,7 +275,7 @@ func (c *client) closeAndWait() {
 	c.sock.linger(c.b.lingerLimiter)
 	c.mu.Lock()
 	o.closed = true
-	c.freeReceipts()
+	c.out.receipts.close()
 	o.discardQueued()
 	c.updateBacklog()
 	c.mu.Unlock()

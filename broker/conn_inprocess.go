@@ -46,7 +46,7 @@ func (b *Broker) OpenInProcess(ctx context.Context, name string, version uint64,
 	d := &InProcessClient{Conn: near, c: c, origins: origins, pacer: pacer}
 	c.id, c.user, c.version, c.expiry = fsm.ConnectorClient(name), fsm.ConnectorUser, 5, session.Never
 	c.inProcess, c.ownEncoding, c.in.buf = d, origins, c.in.small[:]
-	c.flow.neverStalls = true
+	c.flow.neverStalls, c.out.receipts.isConnector = true, true
 	d.ctx, d.cancel = context.WithCancel(ctx)
 	context.AfterFunc(d.ctx, func() { _ = near.Close() })
 	if !b.isAvailable() || !b.addConn(b.ctx, c) {

@@ -139,7 +139,7 @@ func (c *client) offer(pos session.Pos, mg *mergedSubs, enc *packetCache) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if m.Receipt != 0 {
-		c.out.hadReceipts = true
+		c.out.receipts.wasUsed = true
 	}
 	if c.out.closing || c.out.closed {
 		return
@@ -158,7 +158,7 @@ func (c *client) offer(pos session.Pos, mg *mergedSubs, enc *packetCache) {
 			continue
 		}
 		if extra {
-			c.recordReceipt(m, fsm.OutcomeExtraCopy)
+			c.out.receipts.record(m, fsm.OutcomeExtraCopy)
 		}
 		extra = true
 		switch {
@@ -233,7 +233,7 @@ func (c *client) checkDeliverable(m *session.Message, qos byte, mg *mergedSubs) 
 		return false
 	}
 	if c.hasAlready != nil && c.hasAlready(m) {
-		c.recordReceipt(m, fsm.OutcomeOtherRoute)
+		c.out.receipts.record(m, fsm.OutcomeOtherRoute)
 		return false
 	}
 	return true
@@ -355,7 +355,7 @@ func (c *client) offerQoS0(mg *mergedSubs, enc *packetCache, sent RemoteOrder) {
 // countDrop records in metrics, receipts and traces that m is not delivered to c.
 func (c *client) countDrop(reason string, m *session.Message, pos session.Pos) {
 	c.countDroppedOut(reason, 1)
-	c.recordDrop(reason, m)
+	c.out.receipts.recordDrop(reason, m)
 	if c.b.isTraced(c.id, m.Publisher, m.Topic) {
 		c.b.TraceStep(Step{Kind: StepDropped, Client: c.id, Publisher: m.Publisher, Topic: m.Topic, QoS: m.QoS, Pos: pos, Why: reason})
 	}

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
@@ -153,7 +152,7 @@ func (c *client) storeSkipped(positions []session.Pos) {
 		if f.skipped = true; f.isJob {
 			c.addToReport(&c.skippedJobs, 1)
 		}
-		c.recordSkipped(&f)
+		c.out.receipts.recordSkipped(&f)
 		o.inflight.put(id, f)
 		state := session.OutSent
 		if f.received {
@@ -162,14 +161,6 @@ func (c *client) storeSkipped(positions []session.Pos) {
 		o.qos2States = append(o.qos2States, f.qos2State(id, state))
 	}
 	c.b.progress.add(c)
-}
-
-// recordSkipped records the receipt "sent" for f, because a query takes a cursor that has passed a message as proof that
-// its outcome is known. An acknowledgement can still follow.
-func (c *client) recordSkipped(f *inflightMessage) {
-	if w := f.tracking; w != nil && !w.recorded {
-		c.addOutcome(receiptOutcome{w.receipt, w.writtenAt, fsm.OutcomeSent, 0})
-	}
 }
 
 // settleSkipped lets the cursor pass the skipped messages among states, which apply has handled. The caller holds mu.

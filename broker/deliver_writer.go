@@ -298,7 +298,7 @@ func (c *client) afterWrite(m *outMessage) {
 		c.out.inflight.put(m.id, f)
 	}
 	if m.m.Receipt != 0 {
-		c.recordWritten(m)
+		c.out.receipts.recordWritten(&c.out.inflight, m)
 	}
 	c.watchRequest(m.m)
 	if m.qos == 0 && m.durable {
@@ -340,7 +340,7 @@ func (c *client) beginDelivery(m *outMessage) bool {
 		o.inflight.put(m.id, inflightMessage{
 			pos: m.pos, copyID: m.copyID, qos: m.qos, durable: m.durable, qos2Logged: m.qos2Logged,
 			isJob: m.isJob, skipped: m.skipped, size: int32(m.m.Size()), sentAt: c.b.tick.Load(),
-			retained: m.retained, replayed: m.replayed, tracking: c.newReceiptTracking(m.m),
+			retained: m.retained, replayed: m.replayed, tracking: c.out.receipts.newTracking(m.m),
 		})
 	}
 	waits := m.qos2Logged && !resumed
@@ -381,7 +381,7 @@ func (c *client) appendQoS0Entry(b []byte, p *qos0Entry) ([]byte, int) {
 		return b, 0
 	}
 	c.traceQoS0(StepDelivered, p, "")
-	c.recordReceipt(p.m, fsm.OutcomeSentQoS0)
+	c.out.receipts.record(p.m, fsm.OutcomeSentQoS0)
 	if p.m != nil {
 		c.watchRequest(p.m)
 		c.tenant.countSent(1, len(p.m.Payload))

@@ -162,7 +162,7 @@ func (c *client) enqueueStored(q *fsm.Queued) {
 			}
 		}
 		if due && extra {
-			c.recordReceipt(q.Message, fsm.OutcomeExtraCopy)
+			c.out.receipts.record(q.Message, fsm.OutcomeExtraCopy)
 		}
 		extra = extra || due
 		// If it has a packet ID, the writer checks the permissions, because it may have to complete a QoS 2 exchange.

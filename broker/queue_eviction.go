@@ -131,7 +131,7 @@ func (c *client) dropOldest(keep int) bool {
 		o.charge.releaseShared(p.sharedData())
 		c.countDroppedOut(dropQueueFull, p.n)
 		c.traceQoS0(StepDropped, &p, dropQueueFull)
-		c.recordDrop(dropQueueFull, p.m)
+		c.out.receipts.recordDrop(dropQueueFull, p.m)
 		lost += p.n
 	}
 	for o.queue.len() > 0 && o.heldBytes() > keep && o.queue.at(0).isDroppable() {

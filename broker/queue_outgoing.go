@@ -28,7 +28,6 @@ type outgoing struct {
 	aborted       bool // the socket is being closed without waiting for the writer
 	closed        bool // the connection has been cleaned up
 	sessionLost   bool // the session has a newer connection
-	hadReceipts   bool // it has been offered a message with receipts, or has had an outcome
 	end           closeInfo
 
 	control []byte // encoded control packets, which are written before any message
@@ -66,9 +65,9 @@ type outgoing struct {
 
 	member *memberState // nil until a share group gives the client a message
 
-	receipts      *pendingReceipts // nil until there is something to report
-	cursor        session.Pos      // the cursor that was last reported
-	reportPending bool             // the client is in Broker.progress
+	receipts      receiptRecorder
+	cursor        session.Pos // the cursor that was last reported
+	reportPending bool        // the client is in Broker.progress
 	// progressed is set when there is other progress to report than the cursor's.
 	progressed bool
 
@@ -204,7 +203,7 @@ func (c *client) pushQoS0(p qos0Entry) {
 		c.countDroppedOut(dropQueueFull, p.n)
 		c.addToReport(&c.droppedFull, p.n)
 		c.traceQoS0(StepDropped, &p, dropQueueFull)
-		c.recordDrop(dropQueueFull, p.m)
+		c.out.receipts.recordDrop(dropQueueFull, p.m)
 		return
 	}
 	c.traceQoS0(StepQueued, &p, "")
@@ -298,11 +297,17 @@ func (o *outgoing) currentCursor() session.Pos {
 // scheduleProgress schedules a report to the Raft log if the cursor, a scan or a replay has advanced.
 func (c *client) scheduleProgress() {
 	o := &c.out
-	if o.reportPending || o.closed || o.currentCursor() <= o.cursor && !o.progressed {
-		return
+	if !o.reportPending && (o.currentCursor() > o.cursor || o.progressed) {
+		c.requestReport()
 	}
-	o.reportPending = true
-	c.b.progress.add(c)
+}
+
+// requestReport has progressLoop ask the connection for a report. The caller holds mu.
+func (c *client) requestReport() {
+	if o := &c.out; !o.reportPending && !o.closed {
+		o.reportPending = true
+		c.b.progress.add(c)
+	}
 }
 
 // noteProgress schedules a report of progress other than the cursor's. The caller holds mu.
@@ -337,7 +342,7 @@ func (c *client) handlePuback(id uint16, reason byte) {
 	}
 	c.out.inflight.remove(id)
 	c.traceAck(id, &f, reason)
-	c.recordAck(&f, reason)
+	c.out.receipts.recordAck(&f, reason)
 	c.noteAck(&f)
 	if f.skipped {
 		c.endOutState(id, &f)

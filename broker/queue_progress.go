@@ -166,7 +166,12 @@ func (b *Broker) submitProgress(list []*logpb.SessionProgress, clients []*client
 				c.inProcess.pruneExpired(list[i].Cursor)
 			}
 			c.out.retained.reportDone(list[i].Replayed, r)
-			c.receiptReportDone(list[i].Receipts, r.Err)
+			if report := list[i].Receipts; report != nil {
+				c.mu.Lock()
+				c.out.receipts.reportDone(report, r.Err)
+				c.scheduleProgress() // The cursor may have waited for this report.
+				c.mu.Unlock()
+			}
 		}
 	})
 }
@@ -178,8 +183,8 @@ func (c *client) takeProgress(urgent bool) *logpb.SessionProgress {
 	o := &c.out
 	o.reportPending = false
 	p := o.currentCursor()
-	due := o.hasReceiptsToReport()
-	if o.closed || o.sessionLost || p <= o.cursor && !o.progressed && !due || due && o.receipts.reports > 0 && !urgent {
+	due := o.receipts.hasNews()
+	if o.closed || o.sessionLost || p <= o.cursor && !o.progressed && !due || due && o.receipts.pending.reports > 0 && !urgent {
 		return nil
 	}
 	r := &logpb.SessionProgress{Client: c.id, Epoch: c.epoch, Cursor: uint64(p), Expired: c.expiredUpTo(p)}
@@ -188,8 +193,8 @@ func (c *client) takeProgress(urgent bool) *logpb.SessionProgress {
 	}
 	c.addMemberProgress(r)
 	if due {
-		r.Receipts = o.receiptReport()
-		o.receipts.reports++
+		r.Receipts = o.receipts.report()
+		o.receipts.pending.reports++
 	}
 	c.prevCursor, o.cursor = o.cursor, max(o.cursor, p)
 	return r

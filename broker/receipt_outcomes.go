@@ -39,7 +39,19 @@ type receiptOutcome struct {
 	code byte
 }
 
-// pendingReceipts holds a connection's delivery outcomes until the Raft log has them. client.mu guards it.
+// receiptRecorder records what happens to a connection's messages with receipts. client.mu guards it.
+type receiptRecorder struct {
+	conn     interface{ requestReport() }
+	retained interface{ isQueuedUpTo(session.Pos) bool }
+	b        *Broker
+
+	isConnector bool
+	closed      bool
+	wasUsed     bool             // the connection has been offered a message with receipts, or has had an outcome
+	pending     *pendingReceipts // nil until there is something to report
+}
+
+// pendingReceipts holds a connection's delivery outcomes until the Raft log has them.
 type pendingReceipts struct {
 	outcomes []receiptOutcome
 	first    uint64       // sequence number of outcomes[0]
@@ -51,85 +63,85 @@ type pendingReceipts struct {
 	subscribed, retainedDone session.Pos
 }
 
-func (o *outgoing) ensureReceipts() *pendingReceipts {
-	if o.receipts == nil {
-		o.receipts = new(pendingReceipts)
+func (rec *receiptRecorder) ensurePending() *pendingReceipts {
+	if rec.pending == nil {
+		rec.pending = new(pendingReceipts)
 	}
-	return o.receipts
+	return rec.pending
 }
 
-// receiptKeyOf returns m's key in delivery receipts. It is zero for a connector, which has its own counters.
-func (c *client) receiptKeyOf(m *session.Message) receiptKey {
-	if m.Receipt == 0 || c.inProcess != nil {
+// keyOf returns m's key in delivery receipts. It is zero for a connector, which has its own counters.
+func (rec *receiptRecorder) keyOf(m *session.Message) receiptKey {
+	if m.Receipt == 0 || rec.isConnector {
 		return receiptKey{}
 	}
-	f := c.b.deps.Receipts().Of(m.Topic)
+	f := rec.b.deps.Receipts().Of(m.Topic)
 	if f == nil {
 		return receiptKey{}
 	}
 	return receiptKey{m.Receipt, f.Stream}
 }
 
-// recordReceipt records a delivery outcome for m if it has receipts. m may be nil. The caller holds mu.
-func (c *client) recordReceipt(m *session.Message, kind fsm.Outcome) {
+// record records a delivery outcome for m if it has receipts. m may be nil. The caller holds client.mu.
+func (rec *receiptRecorder) record(m *session.Message, kind fsm.Outcome) {
 	if m != nil && m.Receipt != 0 {
-		c.addOutcomeNow(c.receiptKeyOf(m), kind, 0)
+		rec.addOutcomeNow(rec.keyOf(m), kind, 0)
 	}
 }
 
-func (c *client) addOutcomeNow(t receiptKey, kind fsm.Outcome, code byte) {
-	c.addOutcome(receiptOutcome{t, time.Now().UnixMilli(), kind, code})
+func (rec *receiptRecorder) addOutcomeNow(t receiptKey, kind fsm.Outcome, code byte) {
+	rec.addOutcome(receiptOutcome{t, time.Now().UnixMilli(), kind, code})
 }
 
 // addOutcome queues o for the next report. Over the limits, it only widens the range of missing outcomes.
-func (c *client) addOutcome(o receiptOutcome) {
-	if o.pos == 0 || c.out.closed {
+func (rec *receiptRecorder) addOutcome(o receiptOutcome) {
+	if o.pos == 0 || rec.closed {
 		return
 	}
-	r := c.out.ensureReceipts()
-	c.out.hadReceipts = true
-	if len(r.outcomes) < maxOutcomes && c.b.n.outcomes.Load() < maxNodeOutcomes {
+	r := rec.ensurePending()
+	rec.wasUsed = true
+	if len(r.outcomes) < maxOutcomes && rec.b.n.outcomes.Load() < maxNodeOutcomes {
 		r.outcomes = append(r.outcomes, o)
-		c.b.n.outcomes.Add(1)
-		c.b.m.outcomes[o.kind].Inc()
+		rec.b.n.outcomes.Add(1)
+		rec.b.m.outcomes[o.kind].Inc()
 	} else {
 		p := o.pos.Message()
 		if r.missing.From == 0 || p < r.missing.From {
 			r.missing.From = p
 		}
 		r.missing.To = max(r.missing.To, p)
-		c.b.m.outcomesLost.Inc()
+		rec.b.m.outcomesLost.Inc()
 	}
-	c.scheduleReceipts()
+	rec.schedule()
 }
 
-// recordDrop records the receipt outcome that corresponds to a drop reason, if any. The caller holds mu.
-func (c *client) recordDrop(reason string, m *session.Message) {
+// recordDrop records the receipt outcome that corresponds to a drop reason, if any. The caller holds client.mu.
+func (rec *receiptRecorder) recordDrop(reason string, m *session.Message) {
 	switch reason {
 	case dropExpired:
-		c.recordReceipt(m, fsm.OutcomeExpired)
+		rec.record(m, fsm.OutcomeExpired)
 	case dropDenied:
-		c.recordReceipt(m, fsm.OutcomeDenied)
+		rec.record(m, fsm.OutcomeDenied)
 	case dropTooLarge:
-		c.recordReceipt(m, fsm.OutcomeTooLarge)
+		rec.record(m, fsm.OutcomeTooLarge)
 	case dropQueueFull:
-		c.recordReceipt(m, fsm.OutcomeQueueFull)
+		rec.record(m, fsm.OutcomeQueueFull)
 	}
 }
 
-// newReceiptTracking returns the receipt state for m as it goes in flight, or nil if m has no receipts.
-func (c *client) newReceiptTracking(m *session.Message) *deliveryTracking {
-	if t := c.receiptKeyOf(m); t.pos != 0 {
+// newTracking returns the receipt state for m as it goes in flight, or nil if m has no receipts.
+func (rec *receiptRecorder) newTracking(m *session.Message) *deliveryTracking {
+	if t := rec.keyOf(m); t.pos != 0 {
 		return &deliveryTracking{receipt: t}
 	}
 	return nil
 }
 
 // recordWritten records for m's receipt that it is in the write buffer: an outcome at QoS 0, or else the time.
-func (c *client) recordWritten(m *outMessage) {
+func (rec *receiptRecorder) recordWritten(inflight *inflightTable, m *outMessage) {
 	if m.qos == 0 {
-		c.recordReceipt(m.m, fsm.OutcomeSentQoS0)
-	} else if f, ok := c.out.inflight.get(m.id); ok && f.tracking != nil {
+		rec.record(m.m, fsm.OutcomeSentQoS0)
+	} else if f, ok := inflight.get(m.id); ok && f.tracking != nil {
 		f.tracking.writtenAt = time.Now().UnixMilli()
 	}
 }
@@ -142,72 +154,71 @@ func (f *inflightMessage) isAckPremature() bool {
 
 // recordAck records the receipt outcome for the packet that ends a delivery: a PUBACK, a PUBREC with an error
 // code, or a successful PUBCOMP after a PUBREC.
-func (c *client) recordAck(f *inflightMessage, reason byte) {
+func (rec *receiptRecorder) recordAck(f *inflightMessage, reason byte) {
 	w := f.tracking
 	switch {
 	case w == nil:
 	case reason < 0x80:
-		c.recordOnce(w, time.Now().UnixMilli(), fsm.OutcomeAcknowledged, 0)
+		rec.recordOnce(w, time.Now().UnixMilli(), fsm.OutcomeAcknowledged, 0)
 	case f.received: // After a successful PUBREC it is too late to refuse the message.
-		c.recordUnconfirmed(f)
+		rec.recordUnconfirmed(f)
 	default:
-		c.recordOnce(w, time.Now().UnixMilli(), fsm.OutcomeRefused, reason)
+		rec.recordOnce(w, time.Now().UnixMilli(), fsm.OutcomeRefused, reason)
 	}
 }
 
 // recordUnconfirmed records the receipt outcome of a delivery that ends unacknowledged, with the time of its
 // write. A PUBREC does not count, because many libraries keep a message from the application until PUBREL.
-func (c *client) recordUnconfirmed(f *inflightMessage) {
+func (rec *receiptRecorder) recordUnconfirmed(f *inflightMessage) {
 	kind := fsm.OutcomeSent
 	if f.received {
 		kind = fsm.OutcomeIncomplete
 	}
 	if w := f.tracking; w != nil {
-		c.recordOnce(w, w.writtenAt, kind, 0)
+		rec.recordOnce(w, w.writtenAt, kind, 0)
 	}
 }
 
 // recordOnce records an in-flight message's receipt outcome, unless it already has one. when is in Unix ms.
-func (c *client) recordOnce(w *deliveryTracking, when int64, kind fsm.Outcome, code byte) {
+func (rec *receiptRecorder) recordOnce(w *deliveryTracking, when int64, kind fsm.Outcome, code byte) {
 	if !w.recorded {
 		w.recorded = true
-		c.addOutcome(receiptOutcome{w.receipt, when, kind, code})
+		rec.addOutcome(receiptOutcome{w.receipt, when, kind, code})
 	}
 }
 
 // expectRetained arranges a receipt report once the retained messages for the subscription at pos are queued.
-// Their receipts are incomplete until then. The caller holds mu.
-func (c *client) expectRetained(pos session.Pos) {
-	c.out.ensureReceipts().subscribed = pos
-	c.scheduleReceipts()
+// Their receipts are incomplete until then. The caller holds client.mu.
+func (rec *receiptRecorder) expectRetained(pos session.Pos) {
+	rec.ensurePending().subscribed = pos
+	rec.schedule()
 }
 
 // retainedQueuedUpTo returns the position up to which the retained messages of all SUBSCRIBEs are queued.
-func (o *outgoing) retainedQueuedUpTo() session.Pos {
-	r := o.receipts
-	if o.retained.isActive() && o.retained.deliveries[0].at <= r.subscribed {
+func (rec *receiptRecorder) retainedQueuedUpTo() session.Pos {
+	r := rec.pending
+	if !rec.retained.isQueuedUpTo(r.subscribed) {
 		return r.retainedDone
 	}
 	return r.subscribed
 }
 
-func (o *outgoing) hasReceiptsToReport() bool {
-	r := o.receipts
-	return r != nil && (len(r.outcomes) > 0 || r.missing.To != 0 || o.retainedQueuedUpTo() > r.retainedDone)
+func (rec *receiptRecorder) hasNews() bool {
+	r := rec.pending
+	return r != nil && (len(r.outcomes) > 0 || r.missing.To != 0 || rec.retainedQueuedUpTo() > r.retainedDone)
 }
 
-// scheduleReceipts schedules a progress report if there are receipts to report. The caller holds mu.
-func (c *client) scheduleReceipts() {
-	if o := &c.out; !o.reportPending && !o.closed && o.hasReceiptsToReport() {
-		o.reportPending = true
-		c.b.progress.add(c)
+// schedule schedules a progress report if there are receipts to report. The caller holds client.mu.
+func (rec *receiptRecorder) schedule() {
+	if rec.hasNews() {
+		rec.conn.requestReport()
 	}
 }
 
-// receiptReport builds a report of all outcomes that are not known to be in the Raft log. The caller holds mu.
-func (o *outgoing) receiptReport() *logpb.ReceiptReport {
-	r := o.receipts
-	report := &logpb.ReceiptReport{MissingFrom: uint64(r.missing.From), MissingTo: uint64(r.missing.To), Fed: uint64(o.retainedQueuedUpTo())}
+// report builds a report of all outcomes that are not known to be in the Raft log. The caller holds client.mu.
+func (rec *receiptRecorder) report() *logpb.ReceiptReport {
+	r := rec.pending
+	report := &logpb.ReceiptReport{MissingFrom: uint64(r.missing.From), MissingTo: uint64(r.missing.To), Fed: uint64(rec.retainedQueuedUpTo())}
 	all := make([]logpb.ReceiptOutcome, len(r.outcomes))
 	for i, from := range r.outcomes {
 		to := &all[i]
@@ -219,14 +230,9 @@ func (o *outgoing) receiptReport() *logpb.ReceiptReport {
 	return report
 }
 
-// receiptReportDone handles the result of a report. It frees the outcomes on success, and retries on failure.
-func (c *client) receiptReportDone(report *logpb.ReceiptReport, err error) {
-	if report == nil {
-		return
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	r := c.out.receipts
+// reportDone handles the result of a report. It frees the outcomes on success, and retries on failure.
+func (rec *receiptRecorder) reportDone(report *logpb.ReceiptReport, err error) {
+	r := rec.pending
 	if r == nil {
 		return // The connection has been cleaned up.
 	}
@@ -235,33 +241,31 @@ func (c *client) receiptReportDone(report *logpb.ReceiptReport, err error) {
 		if n := len(report.Outcomes); n > 0 && report.Outcomes[n-1].Number >= r.first {
 			confirmed := report.Outcomes[n-1].Number + 1 - r.first
 			r.outcomes, r.first = slices.Clone(r.outcomes[confirmed:]), r.first+confirmed
-			c.b.n.outcomes.Add(-int64(confirmed))
+			rec.b.n.outcomes.Add(-int64(confirmed))
 		}
 		if r.missing == (session.Span{From: session.Pos(report.MissingFrom), To: session.Pos(report.MissingTo)}) {
 			r.missing = session.Span{}
 		}
 		r.retainedDone = max(r.retainedDone, session.Pos(report.Fed))
 	}
-	c.scheduleReceipts()
-	c.scheduleProgress() // The cursor may have waited for this report.
+	rec.schedule()
 }
 
-// finalReceiptReport returns the last report of a closing connection, with its in-flight messages as
-// unconfirmed. It returns nil for a connector, or if no history keeps receipts. The caller holds mu.
-func (c *client) finalReceiptReport() *logpb.ReceiptReport {
-	o := &c.out
-	if c.inProcess != nil || len(c.b.deps.Receipts()) == 0 {
+// finalReport returns the last report of a closing connection, with its in-flight messages as
+// unconfirmed. It returns nil for a connector, or if no history keeps receipts. The caller holds client.mu.
+func (rec *receiptRecorder) finalReport(inflight *inflightTable, user string) *logpb.ReceiptReport {
+	if rec.isConnector || len(rec.b.deps.Receipts()) == 0 {
 		return nil
 	}
-	o.ensureReceipts()
-	for _, f := range o.inflight.all() {
+	rec.ensurePending()
+	for _, f := range inflight.all() {
 		// A later connection sends a QoS 2 message whose packet ID is logged, even if the queue drops it.
 		if f.tracking != nil && (f.tracking.writtenAt != 0 || f.qos2Logged) {
-			c.recordUnconfirmed(&f)
+			rec.recordUnconfirmed(&f)
 		}
 	}
-	report := o.receiptReport()
-	report.Final, report.User, report.Idle = true, c.user, !o.hadReceipts
+	report := rec.report()
+	report.Final, report.User, report.Idle = true, user, !rec.wasUsed
 	return report
 }
 
@@ -269,19 +273,19 @@ func (c *client) finalReceiptReport() *logpb.ReceiptReport {
 // submit a disconnect record. If the report does not arrive, the affected receipts remain "unknown".
 func (c *client) submitLateReceipts() {
 	c.mu.Lock()
-	report := c.finalReceiptReport()
+	report := c.out.receipts.finalReport(&c.out.inflight, c.user)
 	c.mu.Unlock()
 	if report != nil {
 		c.b.deps.Log.Submit(progressCommand(&logpb.SessionProgress{Client: c.id, Epoch: c.epoch, Receipts: report}), func(fsm.Result) {})
 	}
 }
 
-// freeReceipts discards the unreported outcomes of a closed connection. The caller holds mu.
-func (c *client) freeReceipts() {
-	if r := c.out.receipts; r != nil {
-		c.b.n.outcomes.Add(-int64(len(r.outcomes)))
-		c.out.receipts = nil
+// close discards the unreported outcomes of a closed connection. The caller holds client.mu.
+func (rec *receiptRecorder) close() {
+	if r := rec.pending; r != nil {
+		rec.b.n.outcomes.Add(-int64(len(r.outcomes)))
 	}
+	rec.pending, rec.closed = nil, true
 }
 
 // resumeReceipts prepares a new connection for delivery receipts, if they are in use. The caller holds mu.
@@ -292,7 +296,7 @@ func (c *client) resumeReceipts(cl *fsm.Claimed) {
 	// A faulty client's late acknowledgement from its previous connection must not confirm another message.
 	c.scatterPacketIDs()
 	if len(cl.Replays) > 0 {
-		c.expectRetained(cl.Epoch)
+		c.out.receipts.expectRetained(cl.Epoch)
 	}
 }
 
@@ -302,4 +306,12 @@ func (c *client) resumeReceipts(cl *fsm.Claimed) {
 func (c *client) isSupersededRead(queued []fsm.Queued) bool {
 	return slices.ContainsFunc(queued, func(q fsm.Queued) bool { return q.Message.Receipt != 0 }) &&
 		uint64(c.b.deps.Log.Holder(c.id).Epoch) != c.epoch
+}
+
+// recordSkipped records the receipt "sent" for f, because a query takes a cursor that has passed a message as proof that
+// its outcome is known. An acknowledgement can still follow.
+func (rec *receiptRecorder) recordSkipped(f *inflightMessage) {
+	if w := f.tracking; w != nil && !w.recorded {
+		rec.addOutcome(receiptOutcome{w.receipt, w.writtenAt, fsm.OutcomeSent, 0})
+	}
 }

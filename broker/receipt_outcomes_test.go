@@ -235,9 +235,9 @@ func testUnconfirmedOutcomesAreBounded(t *testing.T) {
 	cl, stream := n.broker.findClient("valve"), n.store.ReceiptFilters()[0].Stream
 	cl.mu.Lock()
 	for i := range maxOutcomes + 10 {
-		cl.addOutcomeNow(receiptKey{session.Pos(1 + i), stream}, fsm.OutcomeSent, 0)
+		cl.out.receipts.addOutcomeNow(receiptKey{session.Pos(1 + i), stream}, fsm.OutcomeSent, 0)
 	}
-	held := len(cl.out.receipts.outcomes)
+	held := len(cl.out.receipts.pending.outcomes)
 	cl.mu.Unlock()
 	if held != maxOutcomes {
 		t.Errorf("%d outcomes are in memory", held)

@@ -38,12 +38,11 @@ func (c *client) needsSubList(filter string) bool {
 	return !c.receiptSubs.overflowed
 }
 
-// newSubList builds the record of the client's transient subscriptions that overlap a filter with receipts, as
+// next builds the list of the transient subscriptions among subs that overlap a filter with receipts, as
 // they will be after add and remove. The caller holds subMu.
-func (c *client) newSubList(add []session.Subscription, remove []string) *logpb.SessionProgress {
-	filters := c.b.deps.Receipts()
-	c.receiptSubs.number++
-	note := &logpb.ReceiptNote{Number: c.receiptSubs.number, AsOf: uint64(filters.Version()), Subscribes: len(add) > 0}
+func (l *subListState) next(filters fsm.ReceiptFilters, subs []*subscription, add []session.Subscription, remove []string) *logpb.ReceiptNote {
+	l.number++
+	note := &logpb.ReceiptNote{Number: l.number, AsOf: uint64(filters.Version()), Subscribes: len(add) > 0}
 	decided, bytes := map[string]bool{}, 0
 	for _, f := range remove {
 		decided[f] = true
@@ -58,7 +57,7 @@ func (c *client) newSubList(add []session.Subscription, remove []string) *logpb.
 	for i := range slices.Backward(add) { // The last one for a filter replaces the others.
 		list(&add[i])
 	}
-	for _, s := range c.subs {
+	for _, s := range subs {
 		if !s.durable {
 			list(&s.Subscription)
 		}
@@ -66,13 +65,13 @@ func (c *client) newSubList(add []session.Subscription, remove []string) *logpb.
 	if note.Incomplete {
 		note.Subscriptions = nil
 	}
-	return &logpb.SessionProgress{Client: c.id, Epoch: c.epoch, Note: note}
+	return note
 }
 
-// subListApplied records that the Raft log has the client's subscription list. The caller holds subMu.
-func (c *client) subListApplied(note *logpb.ReceiptNote) {
-	c.receiptSubs.asOf = max(c.receiptSubs.asOf, session.Pos(note.AsOf))
-	c.receiptSubs.overflowed = c.receiptSubs.overflowed || note.Incomplete
+// applied records that the Raft log has the client's subscription list. The caller holds subMu.
+func (l *subListState) applied(note *logpb.ReceiptNote) {
+	l.asOf = max(l.asOf, session.Pos(note.AsOf))
+	l.overflowed = l.overflowed || note.Incomplete
 }
 
 // submitSubChange submits the client's subscription list for receipts with add and remove included, and waits
@@ -80,13 +79,13 @@ func (c *client) subListApplied(note *logpb.ReceiptNote) {
 func (c *client) submitSubChange(add []session.Subscription, remove []string, change func(at session.Pos)) error {
 	c.b.subMu.Lock()
 	c.receiptSubs.busy = true
-	p := c.newSubList(add, remove)
+	p := &logpb.SessionProgress{Client: c.id, Epoch: c.epoch, Note: c.receiptSubs.next(c.b.deps.Receipts(), c.subs, add, remove)}
 	c.b.subMu.Unlock()
 	err := c.submitAndWait(progressCommand(p), func(r fsm.Result) { change(r.Pos) })
 	c.b.subMu.Lock()
 	defer c.b.subMu.Unlock()
 	if c.receiptSubs.busy = false; err == nil {
-		c.subListApplied(p.Note)
+		c.receiptSubs.applied(p.Note)
 	}
 	return err
 }
@@ -125,7 +124,8 @@ func (b *Broker) refreshSubLists() {
 			b.subMu.Lock()
 			if c.expiry == 0 && !c.detached && max(c.receiptSubs.asOf, session.Pos(c.epoch)) < version {
 				if left = true; !c.receiptSubs.busy {
-					list, clients = append(list, c.newSubList(nil, nil)), append(clients, c)
+					note := c.receiptSubs.next(b.deps.Receipts(), c.subs, nil, nil)
+					list, clients = append(list, &logpb.SessionProgress{Client: c.id, Epoch: c.epoch, Note: note}), append(clients, c)
 				}
 			}
 			b.subMu.Unlock()
@@ -150,7 +150,7 @@ func (b *Broker) submitSubLists(list []*logpb.SessionProgress, clients []*client
 		b.subMu.Lock()
 		defer b.subMu.Unlock()
 		for i, c := range clients {
-			c.subListApplied(list[i].Note)
+			c.receiptSubs.applied(list[i].Note)
 		}
 	})
 }

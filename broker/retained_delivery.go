@@ -43,6 +43,11 @@ type retainedConn interface {
 // isActive reports whether a delivery is unfinished, so that newer messages must wait.
 func (s *retainedSender) isActive() bool { return len(s.deliveries) > 0 }
 
+// isQueuedUpTo reports whether the retained messages of all SUBSCRIBEs up to pos are queued.
+func (s *retainedSender) isQueuedUpTo(pos session.Pos) bool {
+	return !s.isActive() || s.deliveries[0].at > pos
+}
+
 // last returns the newest unfinished delivery, or nil.
 func (s *retainedSender) last() *retainedDelivery {
 	if !s.isActive() {
@@ -88,7 +93,7 @@ func (c *client) addRetainedDelivery(list []*retainedDelivery, reqs []*filterReq
 		return list
 	}
 	if receipts := c.b.deps.Receipts(); slices.ContainsFunc(reqs, func(r *filterRequest) bool { return receipts.Overlaps(r.Filter) }) {
-		defer c.expectRetained(at)
+		defer c.out.receipts.expectRetained(at)
 	}
 	if !slices.ContainsFunc(reqs, (*filterRequest).wantsRetained) {
 		return list
@@ -359,7 +364,7 @@ func (c *client) enqueueRetained(p *retainedScan, g retainedMessage) bool {
 // checkRetainedDeliverable is checkDeliverable for a retained message. It first records a receipt outcome,
 // because nothing else would show that the client was due a retained copy.
 func (c *client) checkRetainedDeliverable(m *session.Message, qos byte, mg *mergedSubs) bool {
-	c.recordReceipt(m, fsm.OutcomeRetained)
+	c.out.receipts.record(m, fsm.OutcomeRetained)
 	return c.checkDeliverable(m, qos, mg)
 }
 
@@ -388,7 +393,7 @@ func (c *client) enqueueDeferred(f *retainedDelivery) {
 		o.discardResumedRetained()
 	}
 	o.appendDeferred(&f.deferredQoS0, &f.deferred)
-	c.scheduleReceipts()
+	c.out.receipts.schedule()
 	c.cond.Broadcast()
 	c.wakeWriter()
 }

@@ -97,7 +97,7 @@ func (c *client) handlePubrec(id uint16, reason byte) {
 		}
 	case f.isAckPremature():
 	case reason >= 0x80:
-		c.recordAck(&f, reason)
+		c.out.receipts.recordAck(&f, reason)
 		// The client refuses it: there is no PUBREL [MQTT-4.3.3-4].
 		c.traceAck(id, &f, reason)
 		c.endQoS2(id, f)
@@ -129,9 +129,9 @@ func (c *client) handlePubcomp(id uint16, reason byte) {
 		// A message that was resumed after its PUBREC stays unconfirmed, because a restarted client also
 		// answers PUBREL for messages that it has lost.
 		if f.received && reason < 0x80 {
-			c.recordAck(&f, reason)
+			c.out.receipts.recordAck(&f, reason)
 		} else {
-			c.recordUnconfirmed(&f)
+			c.out.receipts.recordUnconfirmed(&f)
 		}
 		c.traceAck(id, &f, codec.ReasonSuccess)
 		c.endQoS2(id, f)
