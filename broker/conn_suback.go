@@ -106,5 +106,5 @@ func (c *client) sendSubAcks(a subAcks) {
 		f.subackQueued = true
 	}
 	c.out.retained.start()
-	c.unblockReplays(a.historyFilters)
+	c.out.replays.unblock(a.historyFilters)
 }

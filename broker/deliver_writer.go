@@ -228,8 +228,9 @@ func (c *client) fillBuffer(b []byte) []byte {
 // refilling it from the history replays. *leased caches a successful lease check between calls.
 func (c *client) canSendNext(leased *bool) bool {
 	o := &c.out
-	if o.replays != nil {
-		c.enqueueFromHistory()
+	// A replay waits until the session has nothing else to send, and leaves a quarter of the Receive Maximum free.
+	if o.replays != nil && o.queue.len() == 0 && !o.behind && !o.retained.isActive() && o.inflight.len() < max(c.window*3/4, 1) {
+		c.out.replays.enqueueOne(c, c.window)
 	}
 	c.recheckHeldJobs()
 	if o.queue.len() > 0 && o.queue.at(0).isJob && c.mustWaitForSuspect(o.queue.at(0)) && !o.passJobs() {
@@ -305,7 +306,7 @@ func (c *client) afterWrite(m *outMessage) {
 		c.settle(m.pos, m.copyID)
 	}
 	if m.qos == 0 && m.replayed != nil {
-		c.settleReplayed(m.replayed)
+		m.replayed.settle()
 	}
 }
 
@@ -367,7 +368,7 @@ func (c *client) dropMessage(reason string, m *outMessage) {
 		c.out.retained.settle(m.retained)
 	}
 	if m.replayed != nil {
-		c.settleReplayed(m.replayed)
+		m.replayed.settle()
 	}
 }
 

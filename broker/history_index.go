@@ -73,21 +73,20 @@ func (s *replayIndex) offer(ev *fsm.Event) {
 
 // offer buffers a newly recorded message for a live replay, or returns it to reading if its buffer is full.
 func (p *historyReplay) offer(r playback.Record) {
-	c := p.c
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	pl := c.out.replays
+	pl := p.owner
+	pl.cond.L.Lock()
+	defer pl.cond.L.Unlock()
 	switch p.latest = r.Pos; {
 	case !p.live || r.Pos <= p.head.After:
-	case pl.count > 0 && (pl.count >= maxLiveMessages || !c.canPrefetch(pl.heldBytes()+r.Message.Size())):
+	case pl.count > 0 && (pl.count >= maxLiveMessages || !pl.conn.canPrefetch(pl.heldBytes()+r.Message.Size())):
 		p.skipUnmatched()
 		p.live = false
-		c.startHistoryLoop()
+		pl.startReading()
 	default:
 		r.Gap, p.head = p.head.Gap, playback.Cursor{After: r.Pos}
 		p.pushReady(r)
-		c.updateBacklog()
-		c.wakeWriter()
+		pl.conn.updateBacklog()
+		pl.conn.wakeWriter()
 	}
 }
 
@@ -95,11 +94,11 @@ func (p *historyReplay) offer(r playback.Record) {
 // affected ones detect their gap. It runs on the apply goroutine.
 func (s *replayIndex) onHistoryRemoved(removal session.Pos) {
 	for _, p := range s.list() {
-		p.c.mu.Lock()
+		p.owner.cond.L.Lock()
 		p.skipUnmatched()
 		p.live, p.latest = false, removal
-		p.c.startHistoryLoop()
-		p.c.mu.Unlock()
+		p.owner.startReading()
+		p.owner.cond.L.Unlock()
 	}
 }
 
@@ -124,7 +123,7 @@ func (b *Broker) ReplayCursors(client string) map[string]playback.Cursor {
 // skipUnmatched moves a live replay's head past recorded messages that did not match. It needs client.mu.
 func (p *historyReplay) skipUnmatched() {
 	if p.live {
-		p.head.After = max(p.head.After, session.Pos(p.c.b.historySubs.offered.Load()))
+		p.head.After = max(p.head.After, session.Pos(p.owner.b.historySubs.offered.Load()))
 	}
 }
 
@@ -138,12 +137,12 @@ func (s *replayIndex) sweep(now int64, policyVersion uint64) {
 		s.refreshedAt = now
 	}
 	for _, p := range s.list() {
-		p.c.mu.Lock()
+		p.owner.cond.L.Lock()
 		if refresh && p.cursor() != p.reported {
 			p.scheduleProgress()
 		}
-		p.c.startHistoryLoop()
-		p.c.mu.Unlock()
+		p.owner.startReading()
+		p.owner.cond.L.Unlock()
 	}
 }
 

@@ -1,10 +1,9 @@
 package broker
 
 import (
+	"sync"
 	"time"
 
-	"github.com/mqcluster/mqcluster/fsm"
-	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/playback"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
@@ -16,6 +15,12 @@ import (
 // empty. So they never delay the session's other messages, and the ACL rules are checked when a message is
 // written, not when it is read.
 type clientReplays struct {
+	conn   replayConn
+	cond   *sync.Cond // client.cond, whose lock is client.mu
+	charge *backlogCharge
+	b      *Broker
+	id     string // of the client
+
 	all []*historyReplay
 	// count and bytes are the totals of the replays' ready buffers.
 	count, bytes int
@@ -23,6 +28,39 @@ type clientReplays struct {
 	// nextRead and nextSend are round-robin indexes into all.
 	nextRead, nextSend int
 	cancelSearch       func() // aborts the search for the start of a new replay; may be nil
+}
+
+// replayConn is the connection for which clientReplays reads and buffers messages. The calls need client.mu.
+type replayConn interface {
+	backgroundConn
+	permissions() *cachedPermissions
+	canPrefetch(bytes int) bool
+	chargeShared(data []byte) bool
+	updateBacklog()
+}
+
+// replayWriter takes the buffered messages of clientReplays into its send queue. The calls need client.mu.
+type replayWriter interface {
+	fitsMaxPacket(m *session.Message, qos byte, ids []uint32) bool
+	pushMessage(outMessage)
+	countDroppedOut(reason string, n int)
+}
+
+// currentReplays returns the client's history replays, or nil if it has never asked for one.
+func (c *client) currentReplays() *clientReplays {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.out.replays
+}
+
+// ensureReplays is currentReplays for a client that is about to have one.
+func (c *client) ensureReplays() *clientReplays {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.out.replays == nil {
+		c.out.replays = &clientReplays{conn: c, cond: &c.cond, charge: &c.out.charge, b: c.b, id: c.id}
+	}
+	return c.out.replays
 }
 
 const (
@@ -69,18 +107,18 @@ func (pl *clientReplays) discardBuffered() {
 
 // pushReady buffers a history message for sending, and adds it to the client's memory accounting.
 func (p *historyReplay) pushReady(r playback.Record) {
-	pl := p.c.out.replays
+	pl := p.owner
 	p.ready.push(r)
 	pl.count++
 	pl.bytes += r.Message.Size()
-	p.c.chargeShared(r.Message.Payload)
+	pl.conn.chargeShared(r.Message.Payload)
 }
 
 func (p *historyReplay) popReady() playback.Record {
-	r, pl := p.ready.pop(), p.c.out.replays
+	r, pl := p.ready.pop(), p.owner
 	pl.count--
 	pl.bytes -= r.Message.Size()
-	p.c.out.charge.releaseShared(r.Message.Payload)
+	pl.charge.releaseShared(r.Message.Payload)
 	return r
 }
 
@@ -95,11 +133,10 @@ func (p *historyReplay) rewind() {
 	}
 }
 
-// nextReplayToRead returns a replay that should read from the history now, or nil. The caller holds mu.
-func (c *client) nextReplayToRead() *historyReplay {
-	o, pl := &c.out, c.out.replays
-	if pl == nil || o.closing || o.closed || pl.count > historyPageSize/2 || pl.bytes > chunkBytes/2 ||
-		pl.count > 0 && !c.canPrefetch(pl.heldBytes()+chunkBytes) {
+// nextToRead returns a replay that should read from the history now, or nil. The caller holds client.mu.
+func (pl *clientReplays) nextToRead() *historyReplay {
+	if pl.conn.isClosingLocked() || pl.count > historyPageSize/2 || pl.bytes > chunkBytes/2 ||
+		pl.count > 0 && !pl.conn.canPrefetch(pl.heldBytes()+chunkBytes) {
 		return nil
 	}
 	for i := range pl.all {
@@ -112,128 +149,123 @@ func (c *client) nextReplayToRead() *historyReplay {
 	return nil
 }
 
-// startHistoryLoop starts historyLoop if it has work and is not running. The caller holds mu.
-func (c *client) startHistoryLoop() {
-	if pl := c.out.replays; pl != nil && !pl.reading && c.b.deps.History != nil && c.nextReplayToRead() != nil {
+// startReading starts historyLoop if it has work and is not running. The caller holds client.mu.
+func (pl *clientReplays) startReading() {
+	if !pl.reading && pl.b.deps.History != nil && pl.nextToRead() != nil {
 		pl.reading = true
-		c.wg.Go(c.historyLoop)
+		pl.conn.spawn(pl.historyLoop)
 	}
 }
 
 // historyLoop is the goroutine that reads history pages until each of the client's replays is live or has
 // enough buffered. Each read waits in the scan queue, so all replays of a node together use at most one core.
-func (c *client) historyLoop() {
-	defer c.recoverPanic()
+func (pl *clientReplays) historyLoop() {
 	for took := time.Duration(0); ; {
-		p, q := c.awaitHistoryTurn(took)
+		p, q := pl.awaitTurn(took)
 		if p == nil {
 			return
 		}
 		began := time.Now()
-		page, err := c.readHistoryPage(q)
+		page, err := pl.readPage(q)
 		if err != nil {
-			c.b.log.Error("failed to read a history; disconnecting the client", "client", c.id, "err", err)
-			c.disconnect(closeInfo{reason: codec.ReasonUnspecifiedError, will: true, cause: fsm.ReasonServerError, detail: "a history could not be read"})
+			pl.conn.disconnectAfterReadError("a history", err)
 			return
 		}
 		took = time.Since(began)
-		c.bufferPage(p, q.From, &page)
+		pl.bufferPage(p, q.From, &page)
 		if took > slowScanTime {
 			time.Sleep(min(took, maxHistoryPause))
 		}
 	}
 }
 
-// awaitHistoryTurn waits for the client's turn in the scan queue, and returns the replay to read and its query,
+// awaitTurn waits for the client's turn in the scan queue, and returns the replay to read and its query,
 // or nil if there is none. took is the duration of the previous read, because cheap readers go first.
-func (c *client) awaitHistoryTurn(took time.Duration) (p *historyReplay, q playback.Query) {
-	c.mu.Lock()
-	o, queue := &c.out, &c.b.longScans
-	queue.join(&c.cond, time.Since(c.b.start)+took*time.Duration(queue.len()))
-	for p = c.nextReplayToRead(); p != nil && !queue.isFirst(&c.cond); p = c.nextReplayToRead() {
-		c.cond.Wait()
+func (pl *clientReplays) awaitTurn(took time.Duration) (p *historyReplay, q playback.Query) {
+	pl.cond.L.Lock()
+	queue := &pl.b.longScans
+	queue.join(pl.cond, time.Since(pl.b.start)+took*time.Duration(queue.len()))
+	for p = pl.nextToRead(); p != nil && !queue.isFirst(pl.cond); p = pl.nextToRead() {
+		pl.cond.Wait()
 	}
-	if o.replays.reading = p != nil; p != nil {
-		o.replays.nextRead++
+	if pl.reading = p != nil; p != nil {
+		pl.nextRead++
 		q = playback.Query{Filters: []string{p.inner}, From: p.head, Limit: historyPageSize, Bytes: chunkBytes}
-		if !c.canPrefetch(o.replays.heldBytes() + chunkBytes) {
+		if !pl.conn.canPrefetch(pl.heldBytes() + chunkBytes) {
 			q.Limit, q.Bytes = initialChunk, backlogAllowance/2
 		}
 	}
-	c.mu.Unlock()
+	pl.cond.L.Unlock()
 	if p == nil {
-		queue.leaveAndWakeNext(&c.cond)
+		queue.leaveAndWakeNext(pl.cond)
 	}
 	return p, q
 }
 
-// readHistoryPage runs q, and then gives up the turn in the scan queue that awaitHistoryTurn acquired.
-func (c *client) readHistoryPage(q playback.Query) (playback.Page, error) {
-	defer c.b.longScans.leaveAndWakeNext(&c.cond)
-	return c.b.deps.History.Read(q)
+// readPage runs q, and then gives up the turn in the scan queue that awaitHistoryTurn acquired.
+func (pl *clientReplays) readPage(q playback.Query) (playback.Page, error) {
+	defer pl.b.longScans.leaveAndWakeNext(pl.cond)
+	return pl.b.deps.History.Read(q)
 }
 
 // bufferPage adds a page that was read at cursor from to the replay's buffer, unless the replay has moved or
 // stopped meanwhile. The replay becomes live if the page reached the end of the history.
-func (c *client) bufferPage(p *historyReplay, from playback.Cursor, page *playback.Page) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.out.closing || c.out.closed || p.stopped || p.head != from {
+func (pl *clientReplays) bufferPage(p *historyReplay, from playback.Cursor, page *playback.Page) {
+	pl.cond.L.Lock()
+	defer pl.cond.L.Unlock()
+	if pl.conn.isClosingLocked() || p.stopped || p.head != from {
 		return
 	}
 	for _, r := range page.Records {
-		r.Message = c.b.backlog.dedupPayload(r.Message)
+		r.Message = pl.b.backlog.dedupPayload(r.Message)
 		p.pushReady(r)
 	}
 	p.head = page.Next
 	p.live = page.Done && p.latest <= p.head.After
 	if p.waiting = page.Waiting; p.waiting {
 		time.AfterFunc(segmentRetryInterval, func() {
-			c.mu.Lock()
-			defer c.mu.Unlock()
+			pl.cond.L.Lock()
+			defer pl.cond.L.Unlock()
 			p.waiting = false
-			c.startHistoryLoop()
+			pl.startReading()
 		})
 	}
 	p.scheduleProgress()
-	c.updateBacklog()
-	c.wakeWriter()
+	pl.conn.updateBacklog()
+	pl.conn.wakeWriter()
 }
 
-// enqueueFromHistory moves one buffered history message to the send queue, if the session has nothing else to
-// send. A quarter of the Receive Maximum stays free for other messages. The caller holds mu.
-func (c *client) enqueueFromHistory() {
-	o, pl := &c.out, c.out.replays
-	if pl.count == 0 || o.queue.len() > 0 || o.behind || o.retained.isActive() || o.inflight.len() >= max(c.window*3/4, 1) {
+// enqueueOne moves one buffered history message to the send queue. The caller holds client.mu.
+func (pl *clientReplays) enqueueOne(w replayWriter, window int) {
+	if pl.count == 0 {
 		return
 	}
 	for range pl.all {
 		pl.nextSend = (pl.nextSend + 1) % len(pl.all)
-		if pl.all[pl.nextSend].enqueueNext() {
+		if pl.all[pl.nextSend].enqueueNext(w, window) {
 			break
 		}
 	}
-	c.startHistoryLoop()
+	pl.startReading()
 }
 
 // enqueueNext queues the first buffered message that the client may receive, and reports whether there was one.
-func (p *historyReplay) enqueueNext() bool {
-	c := p.c
+func (p *historyReplay) enqueueNext(w replayWriter, window int) bool {
 	if !p.isPermitted() {
 		p.rewind() // The replay continues here if the permission returns.
 		return false
 	}
 	// The limit on sent guards against a client that acknowledges every message except the first.
-	for p.ready.len() > 0 && p.sent.len() < 2*c.window {
+	for p.ready.len() > 0 && p.sent.len() < 2*window {
 		r := p.popReady()
-		m, lost := p.newOutMessage(&r)
+		m, lost := p.newOutMessage(w, &r)
 		if m.m != nil {
 			p.sent.push(m.replayed)
-			c.b.m.historySent.Inc()
+			p.owner.b.m.historySent.Inc()
 			if r.Gap {
-				c.b.m.historyGaps.Inc()
+				p.owner.b.m.historyGaps.Inc()
 			}
-			c.pushMessage(m)
+			w.pushMessage(m)
 			return true
 		}
 		if gap := r.Gap || lost; gap && p.ready.len() > 0 {
@@ -248,14 +280,14 @@ func (p *historyReplay) enqueueNext() bool {
 
 // newOutMessage converts a history record into the message on its $history topic. m is zero if the record must
 // be skipped, and lost is then set if the client should have received it and is to be shown a gap.
-func (p *historyReplay) newOutMessage(r *playback.Record) (m outMessage, lost bool) {
-	c, orig := p.c, r.Message
-	if p.NoLocal && orig.Publisher == c.id {
+func (p *historyReplay) newOutMessage(w replayWriter, r *playback.Record) (m outMessage, lost bool) {
+	orig := r.Message
+	if p.NoLocal && orig.Publisher == p.owner.id {
 		return m, false
 	}
 	topic := playback.Topic(p.from, r.Offset, r.Gap, orig.Topic)
 	if !p.checkedWith.MayReceive(orig.Topic) || !p.checkedWith.MayReceive(topic) {
-		c.countDroppedOut(dropDenied, 1)
+		w.countDroppedOut(dropDenied, 1)
 		return m, false
 	}
 	// This is a new message: it does not expire, and its acknowledgement is no receipt for the original.
@@ -266,8 +298,8 @@ func (p *historyReplay) newOutMessage(r *playback.Record) (m outMessage, lost bo
 	if p.ID != 0 {
 		ids = []uint32{p.ID}
 	}
-	if len(msg.Topic) > topics.MaxLength || !c.fitsMaxPacket(&msg, p.QoS, ids) {
-		c.countDroppedOut(dropTooLarge, 1)
+	if len(msg.Topic) > topics.MaxLength || !w.fitsMaxPacket(&msg, p.QoS, ids) {
+		w.countDroppedOut(dropTooLarge, 1)
 		return m, true
 	}
 	return outMessage{m: &msg, qos: p.QoS, ids: ids, replayed: &replayAck{replay: p, topic: orig.Topic, before: r.Before()}}, false

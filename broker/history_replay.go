@@ -35,7 +35,7 @@ const (
 
 // historyReplay is one $history subscription of a connection. client.mu guards the fields from Subscription on.
 type historyReplay struct {
-	c           *client
+	owner       *clientReplays
 	from, inner string
 	// at is the position of the replay's Subscribe command, or 0 if the Raft log does not keep its cursor.
 	at session.Pos
@@ -70,15 +70,27 @@ type replayAck struct {
 
 // isPermitted reports whether the current ACL rules allow the replay. The caller holds client.mu.
 func (p *historyReplay) isPermitted() bool {
-	if r := p.c.permissions(); r != p.checkedWith {
+	if r := p.owner.conn.permissions(); r != p.checkedWith {
 		p.checkedWith, p.allowed = r, r.MaySubscribe(p.Filter) && r.MaySubscribe(p.inner)
 	}
 	return p.allowed
 }
 
+// replayRequester is the reader of a client that subscribes to $history.
+type replayRequester interface {
+	blockableReader
+	permissions() *cachedPermissions
+	hasTooManyLevels(topic string) bool
+	deniedReasonCode() byte
+	awaitProposals()
+	currentReplays() *clientReplays
+	ensureReplays() *clientReplays
+}
+
 // replayChecker validates the $history filters of one SUBSCRIBE burst, which share a limit and a deadline.
 type replayChecker struct {
-	c        *client
+	c        replayRequester
+	b        *Broker
 	refuse   func(reason, filter string, detail ...any)
 	added    int
 	deadline time.Time
@@ -98,7 +110,7 @@ func (q *replayChecker) checkRequest(r *filterRequest) (reason byte) {
 	if err == nil {
 		err = topics.ValidFilter(r.Filter)
 	}
-	exists, count := c.hasReplay(r.Filter)
+	exists, count := c.currentReplays().has(r.Filter)
 	switch {
 	case err != nil:
 		q.refuse(refusedHistoryFilter, r.Filter, "err", err)
@@ -135,7 +147,7 @@ func (q *replayChecker) checkRequest(r *filterRequest) (reason byte) {
 
 // locateStart returns the history cursor at which a replay of the filter inner starts. It blocks the reader.
 func (q *replayChecker) locateStart(inner string, from playback.From) (playback.Cursor, error) {
-	c, source := q.c, q.c.b.deps.History
+	c, source := q.c, q.b.deps.History
 	if source == nil {
 		return playback.Cursor{}, playback.ErrNotRecorded
 	}
@@ -147,9 +159,9 @@ func (q *replayChecker) locateStart(inner string, from playback.From) (playback.
 	if q.deadline.IsZero() {
 		q.deadline = time.Now().Add(locateTimeout)
 	}
-	ctx, cancel := context.WithDeadline(c.b.ctx, q.deadline)
+	ctx, cancel := context.WithDeadline(q.b.ctx, q.deadline)
 	defer cancel()
-	if !c.cancelOnClose(cancel) {
+	if !c.ensureReplays().cancelOnClose(cancel) {
 		return playback.Cursor{}, context.Canceled
 	}
 	return source.Locate(ctx, []string{inner}, from, 0)
@@ -157,24 +169,21 @@ func (q *replayChecker) locateStart(inner string, from playback.From) (playback.
 
 // cancelOnClose arranges for cancel, which aborts the search for a replay's start, to be called when the
 // connection closes. It returns false if it is already closing.
-func (c *client) cancelOnClose(cancel context.CancelFunc) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.out.replays == nil {
-		c.out.replays = new(clientReplays)
-	}
-	c.out.replays.cancelSearch = cancel
-	return !c.out.closing
+func (pl *clientReplays) cancelOnClose(cancel context.CancelFunc) bool {
+	pl.cond.L.Lock()
+	defer pl.cond.L.Unlock()
+	pl.cancelSearch = cancel
+	return !pl.conn.isClosingLocked()
 }
 
-// hasReplay reports whether the client has a history replay with this filter, and how many it has in all.
-func (c *client) hasReplay(filter string) (exists bool, count int) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.out.replays == nil {
+// has reports whether the client has a history replay with this filter, and how many it has in all.
+func (pl *clientReplays) has(filter string) (exists bool, count int) {
+	if pl == nil {
 		return false, 0
 	}
-	return c.out.replays.find(filter) != nil, len(c.out.replays.all)
+	pl.cond.L.Lock()
+	defer pl.cond.L.Unlock()
+	return pl.find(filter) != nil, len(pl.all)
 }
 
 // startReplays starts or updates the history replays among subscriptions that have become active. at is the
@@ -188,37 +197,33 @@ func (c *client) startReplays(reqs []*filterRequest, at session.Pos) {
 		if r.start != nil {
 			p.Cursor = *r.start
 		}
-		c.putReplay(p, false)
+		c.ensureReplays().put(p, false)
 	}
 }
 
-// putReplay adds a history replay, or updates only the options of an existing one. A resumed replay comes from
+// put adds a history replay, or updates only the options of an existing one. A resumed replay comes from
 // the stored session, and does not wait for a SUBACK.
-func (c *client) putReplay(want fsm.Playback, resumed bool) {
+func (pl *clientReplays) put(want fsm.Playback, resumed bool) {
 	from, inner, err := playback.Split(want.Subscription.Filter)
 	if err != nil {
 		return // checkRequest has already validated the filter.
 	}
-	c.b.historySubs.mu.Lock()
-	defer c.b.historySubs.mu.Unlock()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	o := &c.out
-	if o.closing || o.closed {
+	pl.b.historySubs.mu.Lock()
+	defer pl.b.historySubs.mu.Unlock()
+	pl.cond.L.Lock()
+	defer pl.cond.L.Unlock()
+	if pl.conn.isClosingLocked() {
 		return
 	}
-	if o.replays == nil {
-		o.replays = new(clientReplays)
-	}
-	if p := o.replays.find(want.Subscription.Filter); p != nil {
+	if p := pl.find(want.Subscription.Filter); p != nil {
 		p.Subscription = want.Subscription
 		return
 	}
-	p := &historyReplay{c: c, from: from, inner: inner, at: want.At, Subscription: want.Subscription}
+	p := &historyReplay{owner: pl, from: from, inner: inner, at: want.At, Subscription: want.Subscription}
 	p.subackQueued, p.head, p.reported = resumed, want.Cursor, want.Cursor
-	o.replays.all = append(o.replays.all, p)
-	c.b.historySubs.add(p)
-	c.startHistoryLoop()
+	pl.all = append(pl.all, p)
+	pl.b.historySubs.add(p)
+	pl.startReading()
 }
 
 // grantedReplayFilters returns the $history filters among reqs that were not refused.
@@ -231,48 +236,44 @@ func grantedReplayFilters(reqs []filterRequest) (filters []string) {
 	return filters
 }
 
-// unblockReplays lets history replays start to deliver, now that their SUBACK is queued. The caller holds mu.
-func (c *client) unblockReplays(filters []string) {
+// unblock lets history replays start to deliver, now that their SUBACK is queued. The caller holds client.mu.
+func (pl *clientReplays) unblock(filters []string) {
 	for _, filter := range filters {
-		if p := c.out.replays.find(filter); p != nil {
+		if p := pl.find(filter); p != nil {
 			p.subackQueued = true
-			c.startHistoryLoop()
+			pl.startReading()
 		}
 	}
 }
 
-// stopReplay ends the history replay of a filter that is being unsubscribed, if there is one.
-func (c *client) stopReplay(filter string) {
-	if playback.HasHistoryPrefix(filter) {
-		c.stopReplaysIf(func(p *historyReplay) bool { return p.Filter == filter })
+// stop ends the history replay of a filter that is being unsubscribed, if there is one.
+func (pl *clientReplays) stop(filter string) {
+	if pl != nil && playback.HasHistoryPrefix(filter) {
+		pl.stopIf(func(p *historyReplay) bool { return p.Filter == filter })
 	}
 }
 
-// stopAllReplays ends the history replays of a connection that no longer receives messages.
-func (c *client) stopAllReplays() {
-	if _, count := c.hasReplay(""); count > 0 {
-		c.stopReplaysIf(func(*historyReplay) bool { return true })
+// stopAll ends the history replays of a connection that no longer receives messages.
+func (pl *clientReplays) stopAll() {
+	if _, count := pl.has(""); count > 0 {
+		pl.stopIf(func(*historyReplay) bool { return true })
 	}
 }
 
-func (c *client) stopReplaysIf(which func(*historyReplay) bool) {
-	c.b.historySubs.mu.Lock()
-	defer c.b.historySubs.mu.Unlock()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	pl := c.out.replays
-	if pl == nil {
-		return
-	}
+func (pl *clientReplays) stopIf(which func(*historyReplay) bool) {
+	pl.b.historySubs.mu.Lock()
+	defer pl.b.historySubs.mu.Unlock()
+	pl.cond.L.Lock()
+	defer pl.cond.L.Unlock()
 	pl.all = slices.DeleteFunc(pl.all, func(p *historyReplay) bool {
 		if p.stopped = which(p); p.stopped {
 			p.rewind()
-			c.b.historySubs.remove(p)
+			pl.b.historySubs.remove(p)
 		}
 		return p.stopped
 	})
-	c.updateBacklog()
-	c.startHistoryLoop()
+	pl.conn.updateBacklog()
+	pl.startReading()
 }
 
 // cursor returns where a later connection would continue: before the first unacknowledged message.
@@ -287,8 +288,8 @@ func (p *historyReplay) cursor() playback.Cursor {
 	return p.head
 }
 
-// settleReplayed advances a replay when its message is acknowledged, or written at QoS 0. The caller holds mu.
-func (c *client) settleReplayed(m *replayAck) {
+// settle advances a replay when its message is acknowledged, or written at QoS 0. The caller holds client.mu.
+func (m *replayAck) settle() {
 	m.done = true
 	p := m.replay
 	for p.sent.len() > 0 && (*p.sent.at(0)).done {
@@ -300,8 +301,7 @@ func (c *client) settleReplayed(m *replayAck) {
 // scheduleProgress schedules a report of the cursor, if the Raft log keeps it. The caller holds client.mu.
 func (p *historyReplay) scheduleProgress() {
 	if p.at != 0 && !p.stopped {
-		p.c.out.progressed = true
-		p.c.scheduleProgress()
+		p.owner.conn.noteProgress()
 	}
 }
 
@@ -320,12 +320,15 @@ func (pl *clientReplays) takeCursors(all bool) (list []*logpb.PlaybackProgress) 
 	return list
 }
 
-// retryReplayReport schedules another report of history replay cursors that did not reach the Raft log.
-func (c *client) retryReplayReport(list []*logpb.PlaybackProgress) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+// retryReport schedules another report of history replay cursors that did not reach the Raft log.
+func (pl *clientReplays) retryReport(list []*logpb.PlaybackProgress) {
+	if pl == nil {
+		return
+	}
+	pl.cond.L.Lock()
+	defer pl.cond.L.Unlock()
 	for _, lost := range list {
-		if p := c.out.replays.find(lost.Filter); p != nil {
+		if p := pl.find(lost.Filter); p != nil {
 			p.reported = playback.Cursor{}
 			p.scheduleProgress()
 		}

@@ -503,7 +503,7 @@ func testPlaybackObeysRulesBelowHistory(t *testing.T) {
 	for range 2 { // from the history, then live
 		pub.publish("p/secret/x", "secret", 1, false)
 		pub.publish("p/a", "a", 1, false)
-		if _, count := n.broker.findClient("reader").hasReplay(""); count == 0 {
+		if _, count := n.broker.findClient("reader").currentReplays().has(""); count == 0 {
 			r.subscribe(sub(everything, 1))
 		}
 		r.wantPlayed("a")

@@ -354,7 +354,7 @@ func (c *client) handlePuback(id uint16, reason byte) {
 		c.out.retained.settle(f.retained)
 	}
 	if f.replayed != nil {
-		c.settleReplayed(f.replayed)
+		f.replayed.settle()
 	}
 	c.wakeIfSendable()
 }

@@ -161,7 +161,7 @@ func (b *Broker) submitProgress(list []*logpb.SessionProgress, clients []*client
 		for i, c := range clients {
 			if r.Err != nil {
 				c.retryCursorReport(list[i])
-				c.retryReplayReport(list[i].Playbacks)
+				c.currentReplays().retryReport(list[i].Playbacks)
 			} else if c.inProcess != nil {
 				c.inProcess.pruneExpired(list[i].Cursor)
 			}

@@ -39,7 +39,7 @@ func (c *client) attachSession(cl *fsm.Claimed) {
 		b.addSubscriptions(c, cl.Subscriptions, true)
 	}
 	for _, p := range cl.Playbacks {
-		c.putReplay(p, true)
+		c.ensureReplays().put(p, true)
 	}
 }
 

@@ -135,7 +135,7 @@ func (c *client) checkFilters(burst []*packets.Packet) []filterRequest {
 	known, have, bytes := c.existingFilters(filters)
 	perms := c.permissions()
 	refuse := c.newRefusalReporter()
-	replays := replayChecker{c: c, refuse: refuse}
+	replays := replayChecker{c: c, b: c.b, refuse: refuse}
 	reqs := make([]filterRequest, 0, len(filters))
 	for _, f := range filters {
 		r := filterRequest{Subscription: session.Subscription{
@@ -339,7 +339,7 @@ func (c *client) handleUnsubscribe(burst []*packets.Packet) error {
 			c.awaitProposals()
 			c.b.removeSubscription(c, f.Filter)
 			c.out.retained.stop(f.Filter)
-			c.stopReplay(f.Filter)
+			c.currentReplays().stop(f.Filter)
 		}
 	}
 	if err := c.unsubscribeListed(listed); err != nil {
@@ -359,7 +359,7 @@ func (c *client) handleUnsubscribe(burst []*packets.Packet) error {
 			for i, f := range u.Filters {
 				c.b.removeSubscription(c, f)
 				c.out.retained.stop(f)
-				c.stopReplay(f)
+				c.currentReplays().stop(f)
 				if i < len(r.Found) && !r.Found[i] {
 					reasons[at[i]] = codec.ReasonNoSubscriptionExisted
 				}

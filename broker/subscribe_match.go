@@ -367,7 +367,7 @@ func (b *Broker) pruneEntry(tx *topics.Tx[*filterEntry], filter string, e *filte
 
 // detachClient removes c from the client table and all subscription indexes, so that it gets no more messages.
 func (b *Broker) detachClient(c *client) {
-	c.stopAllReplays()
+	c.currentReplays().stopAll()
 	b.accounts.removeConn(&c.limiter) // This comes first, because the client may already be reconnecting.
 	b.mu.Lock()
 	if b.clients[c.id] == c {
