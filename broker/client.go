@@ -89,7 +89,6 @@ type client struct {
 	keepAlive        int64         // 1.5 times the keep alive, in ns; 0 if it is off
 	lastReadIndex    atomic.Uint64 // the Raft index that was applied at that time
 	openedAt         time.Duration // since Broker.start
-	hasPooledBuf     atomic.Bool   // the reader holds a pooled buffer
 	controlFull      atomic.Bool   // more than maxControlBytes bytes wait in out.control
 	largeBufSize     atomic.Int64  // size of the read buffer while it holds a large packet
 	readerBlocked    atomic.Bool   // the reader is waiting for something other than the client

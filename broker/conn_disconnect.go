@@ -271,7 +271,7 @@ func (c *client) closeAndWait() {
 	}
 	c.wg.Wait()
 	o.retained.pinned.release() // closing is set, so nothing changes the field
-	c.releasePooledBuf()        // or the sweeper's interruptRead would end the lingering early
+	c.in.releasePooled(c.b)     // or the sweeper's interruptRead would end the lingering early
 	c.sock.linger(c.b.lingerLimiter)
 	c.mu.Lock()
 	o.closed = true

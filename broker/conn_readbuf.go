@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/mqcluster/mqcluster/mqtt/codec"
@@ -16,10 +17,27 @@ const (
 // maxSmallReads is the number of consecutive small reads after which a connection shrinks its read buffer.
 const maxSmallReads = 16
 
-// prepareReadBuf moves unread input to the front of the read buffer, and resizes the buffer to suit the
+// readBuffer holds a connection's unread input. Only the reader uses it, except that the sweeper reads hasPooled.
+type readBuffer struct {
+	small      [smallBufSize]byte
+	pooled     *[]byte // the pool's buffer, if buf is one
+	buf        []byte
+	r, w       int         // buf[r:w] is unread
+	full       bool        // the last read filled buf
+	smallReads int         // consecutive reads that would have fitted a small buffer
+	hasPooled  atomic.Bool // the sweeper may ask the reader to return pooled
+}
+
+// bufferOwner is the connection for which a readBuffer takes memory of the node.
+type bufferOwner interface {
+	acquireLargeBudget(size int) bool
+	releaseLargeBudget()
+	requestSweep()
+}
+
+// prepare moves unread input to the front of the read buffer, and resizes the buffer to suit the
 // traffic.
-func (c *client) prepareReadBuf() {
-	in := &c.in
+func (in *readBuffer) prepare(c bufferOwner, b *Broker, version byte, connected bool) {
 	left, between := in.w-in.r, in.r > 0
 	if between {
 		copy(in.buf, in.buf[in.r:in.w])
@@ -28,49 +46,48 @@ func (c *client) prepareReadBuf() {
 	switch {
 	case len(in.buf) > smallBufSize && in.smallReads >= maxSmallReads && left < smallBufSize/2:
 		copy(in.small[:], in.buf[:left])
-		c.releasePooledBuf()
+		in.releasePooled(b)
 		in.buf = in.small[:]
 		c.releaseLargeBudget()
-	case left == 0 && (len(in.buf) > bufSize || in.connected && in.pooled == nil && len(in.buf) > maxOwnBufSize):
+	case left == 0 && (len(in.buf) > bufSize || connected && in.pooled == nil && len(in.buf) > maxOwnBufSize):
 		in.buf = in.small[:]
 		c.releaseLargeBudget()
-	case between && len(in.buf) > bufSize && left < bufSize && c.b.largePackets.waiters.Load() > 0:
+	case between && len(in.buf) > bufSize && left < bufSize && b.largePackets.waiters.Load() > 0:
 		// Otherwise a client that sends large packets back to back would never release its reservation.
 		in.buf = append(make([]byte, 0, bufSize), in.buf[:left]...)[:bufSize]
 		c.releaseLargeBudget()
 	case in.full:
-		c.growReadBuf(left)
+		in.grow(c, b, version, connected, left)
 	}
 }
 
-// growReadBuf enlarges the read buffer by one step, so that the length which a packet announces costs no
+// grow enlarges the read buffer by one step, so that the length which a packet announces costs no
 // memory until the data arrives.
-func (c *client) growReadBuf(unread int) {
-	in := &c.in
+func (in *readBuffer) grow(c bufferOwner, b *Broker, version byte, connected bool, unread int) {
 	size := 2 * len(in.buf)
-	switch own := in.connected && in.pooled == nil; {
+	switch own := connected && in.pooled == nil; {
 	case own && len(in.buf) < maxOwnBufSize:
 	case own && len(in.buf) < bufSize:
-		p := c.b.bufPool.Get().(*[]byte)
+		p := b.bufPool.Get().(*[]byte)
 		big := (*p)[:cap(*p)]
 		copy(big, in.buf[:unread])
 		in.pooled, in.buf, in.smallReads = p, big, 0
-		c.hasPooledBuf.Store(true)
+		in.hasPooled.Store(true)
 		c.requestSweep()
 		return
 	case unread < len(in.buf):
 		return // the buffer held complete packets, so it is large enough
 	default:
 		// One packet fills buf, and its header says how much more it needs.
-		_, need, _ := codec.ScanClient(in.buf, c.version, 0)
+		_, need, _ := codec.ScanClient(in.buf, version, 0)
 		size = min(size, max(need, len(in.buf))+smallBufSize)
 	}
-	if in.connected && size > bufSize && !c.acquireLargeBudget(size) {
+	if connected && size > bufSize && !c.acquireLargeBudget(size) {
 		return
 	}
 	big := make([]byte, size)
 	copy(big, in.buf[:unread])
-	c.releasePooledBuf()
+	in.releasePooled(b)
 	in.buf, in.smallReads = big, 0
 }
 
@@ -93,12 +110,11 @@ func (c *client) releaseLargeBudget() {
 	}
 }
 
-func (c *client) releasePooledBuf() {
-	in := &c.in
+func (in *readBuffer) releasePooled(b *Broker) {
 	if in.pooled != nil {
-		c.b.bufPool.Put(in.pooled)
+		b.bufPool.Put(in.pooled)
 		in.pooled, in.smallReads = nil, 0
-		c.hasPooledBuf.Store(false)
+		in.hasPooled.Store(false)
 	}
 }
 
@@ -119,10 +135,10 @@ func (c *client) shrinkIdleReadBuf() error {
 	if closing {
 		return errDone // the writer may have set the deadline to end the reader
 	}
-	c.hasPooledBuf.Store(false)
+	c.in.hasPooled.Store(false)
 	if left := in.w - in.r; left <= smallBufSize/2 {
 		copy(in.small[:], in.buf[in.r:in.w])
-		c.releasePooledBuf()
+		c.in.releasePooled(c.b)
 		in.buf, in.r, in.w, in.full = in.small[:], 0, left, false
 	}
 	return nil

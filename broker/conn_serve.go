@@ -17,12 +17,7 @@ import (
 
 // readerState is the part of a connection that only its reader goroutine uses.
 type readerState struct {
-	small      [smallBufSize]byte
-	pooled     *[]byte // the pool's buffer, if buf is one
-	buf        []byte
-	r, w       int  // buf[r:w] is unread
-	full       bool // the last read filled buf
-	smallReads int  // consecutive reads that would have fitted a small buffer
+	readBuffer
 
 	aliases     map[uint16]string
 	aliasBytes  int // total length of the aliased topics
@@ -158,7 +153,7 @@ func (o *outgoing) ignoresInput() bool { return o.closing && !o.writeFailed }
 // input if it was interrupted to shrink the buffer or for a session takeover.
 func (c *client) readMore() error {
 	in := &c.in
-	if c.prepareReadBuf(); in.w == len(in.buf) {
+	if c.in.prepare(c, c.b, c.version, in.connected); in.w == len(in.buf) {
 		return errDone // the connection closed while it waited for buffer memory
 	}
 	if c.controlFull.Load() {

@@ -142,7 +142,7 @@ func (c *client) sweepAt(now int64) {
 		}
 		return
 	}
-	if c.hasPooledBuf.Load() && now-c.flow.lastRead.Load() > int64(pooledBufTimeout) && !c.readerBlocked.Load() {
+	if c.in.hasPooled.Load() && now-c.flow.lastRead.Load() > int64(pooledBufTimeout) && !c.readerBlocked.Load() {
 		c.sock.interruptRead()
 	}
 	c.disconnectIfAccessEnded()
@@ -160,7 +160,7 @@ func (c *client) nextSweep() int64 {
 	}
 	next := c.flow.nextAliveCheck(c.keepAliveInForce(), c.largeBufSize.Load() > 0)
 	next = min(next, cmp.Or(c.skipCheckAt.Load(), noSweep), cmp.Or(c.stallCheckAt.Load(), noSweep))
-	if c.hasPooledBuf.Load() && c.sock.canInterruptRead() {
+	if c.in.hasPooled.Load() && c.sock.canInterruptRead() {
 		next = min(next, c.flow.lastRead.Load()+int64(pooledBufTimeout))
 	}
 	return next

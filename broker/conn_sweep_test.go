@@ -22,10 +22,10 @@ func TestNextSweep(t *testing.T) {
 		"accepted data":  {func(c *client) { c.flow.movedAt.Store(lastRead + 5) }, lastRead + 5 + keepAlive},
 		"running write":  {func(c *client) { c.flow.writeSince.Store(1) }, 0},
 		"large packet":   {func(c *client) { c.largeBufSize.Store(1) }, 0},
-		"pooled buffer":  {func(c *client) { c.hasPooledBuf.Store(true) }, lastRead + int64(pooledBufTimeout)},
+		"pooled buffer":  {func(c *client) { c.in.hasPooled.Store(true) }, lastRead + int64(pooledBufTimeout)},
 		"closing":        {func(c *client) { c.closeDeadline.Store(7) }, 7},
 		"pooled buffer that cannot be taken back": {
-			func(c *client) { c.hasPooledBuf.Store(true); c.sock.conn = struct{ net.Conn }{} }, lastRead + keepAlive,
+			func(c *client) { c.in.hasPooled.Store(true); c.sock.conn = struct{ net.Conn }{} }, lastRead + keepAlive,
 		},
 	} {
 		c := &client{flow: socketProgress{stallTimeout: int64(stall)}, sock: socket{conn: new(net.TCPConn)}, keepAlive: keepAlive}

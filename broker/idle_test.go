@@ -23,7 +23,7 @@ func testSilentClientHoldsNoLargeBuffer(t *testing.T) {
 			all = append(all, frame...)
 		}
 		cl := n.broker.findClient("p")
-		for sent := 0; !cl.hasPooledBuf.Load(); sent++ {
+		for sent := 0; !cl.in.hasPooled.Load(); sent++ {
 			if sent == 1000 {
 				t.Fatal("the client never got a large buffer")
 			}
@@ -33,7 +33,7 @@ func testSilentClientHoldsNoLargeBuffer(t *testing.T) {
 			}
 		}
 		p.write(frame[:part])
-		until(t, func() bool { return !cl.hasPooledBuf.Load() }, "the buffer is not given back")
+		until(t, func() bool { return !cl.in.hasPooled.Load() }, "the buffer is not given back")
 		p.write(frame[part:])
 		p.wantMessages("a", "0123456789")
 	}
