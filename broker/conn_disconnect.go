@@ -138,7 +138,7 @@ func (c *client) addSessionProgress(rel *logpb.Release) {
 	rel.Replayed, rel.Playbacks, o.progressed = o.retained.takeProgress(true), o.replays.takeCursors(true), false
 	rel.Receipts = c.out.receipts.finalReport(&c.out.inflight, c.user)
 	if o.member != nil {
-		oldest, newest := o.unfinishedJobs()
+		oldest, newest := o.inflight.unfinishedJobs()
 		rel.Unsent, rel.UnfinishedJob, rel.LastJob = o.member.unsent, uint64(oldest), uint64(o.member.finished)
 		rel.NewestJob = uint64(newest)
 	}

@@ -104,7 +104,7 @@ func (c *client) returnUnsent() {
 			held++
 		}
 	}
-	if m.isReturning || m.reported == 0 && held < c.groupWindow() || len(o.resumed)+len(o.reservedIDs) > 0 {
+	if m.isReturning || m.reported == 0 && held < c.out.member.groupWindow(c.window) || len(o.resumed)+len(o.reservedIDs) > 0 {
 		return
 	}
 	m.isReturning, m.needsSubmit, m.jobs, m.reported = true, true, 0, 0

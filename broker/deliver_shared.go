@@ -11,7 +11,7 @@ import (
 )
 
 // memberState is the part of outgoing that only a member of a share group has. The group gives it no more messages
-// than its window and its prefetch, and learns from the progress reports when it has room again.
+// than its window and its prefetch, and learns from the progress reports when it has room again. client.mu guards it.
 type memberState struct {
 	prefetcher
 	suspects suspects
@@ -58,8 +58,8 @@ func (c *client) markMember(pos session.Pos, busy bool) {
 }
 
 // unfinishedJobs returns the positions of the oldest and the newest shared message that is in flight and not skipped, or 0.
-func (o *outgoing) unfinishedJobs() (oldest, newest session.Pos) {
-	for _, f := range o.inflight.all() {
+func (s *inflightTable) unfinishedJobs() (oldest, newest session.Pos) {
+	for _, f := range s.all() {
 		if f.isJob && !f.skipped {
 			oldest, newest = min(cmp.Or(oldest, f.pos), f.pos), max(newest, f.pos)
 		}
@@ -79,11 +79,11 @@ func (c *client) reportRoom(pos session.Pos) {
 	}
 }
 
-// addMemberProgress adds a member's window and its acknowledgements beyond the cursor to r. The caller holds mu.
-func (c *client) addMemberProgress(r *logpb.SessionProgress) {
-	if m := c.out.member; m != nil {
-		r.Window, r.Busy = uint32(c.groupWindow()), m.busy
-		if m.sinceReport = 0; c.inProcess == nil {
+// addProgress adds a member's window and its acknowledgements beyond the cursor to r. The caller holds client.mu.
+func (m *memberState) addProgress(window int, isConnector bool, r *logpb.SessionProgress) {
+	if m != nil {
+		r.Window, r.Busy = uint32(m.groupWindow(window)), m.busy
+		if m.sinceReport = 0; !isConnector {
 			m.reported = m.wanted()
 			r.Prefetch, r.LastJob = uint32(m.reported), uint64(m.finished)
 		}

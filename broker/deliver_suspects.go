@@ -14,6 +14,9 @@ type suspects struct {
 	holdUntil int64
 }
 
+// jobHolder is the connection of a member that has suspects.
+type jobHolder interface{ holdBackJobs(until int64) }
+
 // markSuspect records that the job at pos is a suspect up to a cluster time, which may have passed. The caller holds mu.
 func (c *client) markSuspect(pos session.Pos, until int64) {
 	if until == 0 || until <= c.b.clock.millis() {
@@ -31,14 +34,13 @@ func (c *client) markSuspect(pos session.Pos, until int64) {
 }
 
 // mustWaitForSuspect reports whether the job next must not be sent yet, because it or a job in flight is a suspect. The caller
-// holds mu.
-func (c *client) mustWaitForSuspect(next *outMessage) bool {
-	o := &c.out
-	s := &o.member.suspects
-	if s.until == nil || o.isReturned(next) {
+// holds client.mu.
+func (m *memberState) mustWaitForSuspect(c jobHolder, inflight *inflightTable, clock *clusterClock, next *outMessage) bool {
+	s := &m.suspects
+	if s.until == nil || next.pos <= m.returned {
 		return false
 	}
-	oldest, newest := o.unfinishedJobs()
+	oldest, newest := inflight.unfinishedJobs()
 	if next.pos > s.newest && (oldest == 0 || oldest > s.newest) { // Jobs are sent in order, so all suspects are over.
 		c.holdBackJobs(0)
 		*s = suspects{}
@@ -46,7 +48,7 @@ func (c *client) mustWaitForSuspect(next *outMessage) bool {
 	}
 	// Nothing is sent behind a suspect, so only the newest job in flight can be one.
 	until := max(s.until[next.pos], s.until[newest])
-	if newest == 0 || until <= c.b.clock.millis() {
+	if newest == 0 || until <= clock.millis() {
 		return false
 	}
 	c.holdBackJobs(until)
@@ -57,8 +59,8 @@ func (c *client) mustWaitForSuspect(next *outMessage) bool {
 // window if that changes it. The caller holds mu.
 func (c *client) holdBackJobs(until int64) {
 	o := &c.out
-	before := c.groupWindow()
-	if o.member.suspects.holdUntil = until; c.groupWindow() != before {
+	before := c.out.member.groupWindow(c.window)
+	if o.member.suspects.holdUntil = until; c.out.member.groupWindow(c.window) != before {
 		c.noteProgress()
 	}
 	if until != 0 {
@@ -68,25 +70,24 @@ func (c *client) holdBackJobs(until int64) {
 }
 
 // recheckHeldJobs stops holding jobs back once none is in flight, or the time has run out. The send queue cannot show that,
-// because the jobs may have been returned. The caller holds mu.
-func (c *client) recheckHeldJobs() {
-	o := &c.out
-	if o.member == nil || o.member.suspects.holdUntil == 0 {
+// because the jobs may have been returned. The caller holds client.mu.
+func (m *memberState) recheckHeldJobs(c jobHolder, inflight *inflightTable, clock *clusterClock) {
+	if m == nil || m.suspects.holdUntil == 0 {
 		return
 	}
-	until := o.member.suspects.holdUntil
-	if _, newest := o.unfinishedJobs(); newest == 0 || until <= c.b.clock.millis() {
+	until := m.suspects.holdUntil
+	if _, newest := inflight.unfinishedJobs(); newest == 0 || until <= clock.millis() {
 		until = 0
 	}
 	c.holdBackJobs(until)
 }
 
-// groupWindow returns the window that a member reports to its share groups. The caller holds mu.
-func (c *client) groupWindow() int {
-	if c.out.member.suspects.holdUntil != 0 {
-		return min(c.window, 1)
+// groupWindow returns the window that a member reports to its share groups. The caller holds client.mu.
+func (m *memberState) groupWindow(window int) int {
+	if m.suspects.holdUntil != 0 {
+		return min(window, 1)
 	}
-	return c.window
+	return window
 }
 
 // passJobs moves the first message that is no job to the front of the send queue, and reports whether there is one. A worker

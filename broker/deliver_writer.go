@@ -232,8 +232,8 @@ func (c *client) canSendNext(leased *bool) bool {
 	if o.replays != nil && o.queue.len() == 0 && !o.behind && !o.retained.isActive() && o.inflight.len() < max(c.window*3/4, 1) {
 		c.out.replays.enqueueOne(c, c.window)
 	}
-	c.recheckHeldJobs()
-	if o.queue.len() > 0 && o.queue.at(0).isJob && c.mustWaitForSuspect(o.queue.at(0)) && !o.passJobs() {
+	c.out.member.recheckHeldJobs(c, &o.inflight, &c.b.clock)
+	if o.queue.len() > 0 && o.queue.at(0).isJob && c.out.member.mustWaitForSuspect(c, &o.inflight, &c.b.clock, o.queue.at(0)) && !o.passJobs() {
 		return false
 	}
 	if o.queue.len() > 0 && o.isReturned(o.queue.at(0)) {

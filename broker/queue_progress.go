@@ -191,7 +191,7 @@ func (c *client) takeProgress(urgent bool) *logpb.SessionProgress {
 	if o.progressed {
 		r.Replayed, r.Playbacks, o.progressed = o.retained.takeProgress(false), o.replays.takeCursors(false), false
 	}
-	c.addMemberProgress(r)
+	c.out.member.addProgress(c.window, c.inProcess != nil, r)
 	if due {
 		r.Receipts = o.receipts.report()
 		o.receipts.pending.reports++
