@@ -85,9 +85,9 @@ type client struct {
 
 	in readerState // used by the reader
 
-	// The fields that sweepLoop reads at a visit are adjacent in memory.
+	// Most fields that sweepLoop reads at a visit are adjacent in memory.
 	keepAlive        int64         // 1.5 times the keep alive, in ns; 0 if it is off
-	lastReadIndex    atomic.Uint64 // the Raft index that was applied at that time
+	lastReadIndex    atomic.Uint64 // the Raft index that was applied at the last read
 	openedAt         time.Duration // since Broker.start
 	controlFull      atomic.Bool   // more than maxControlBytes bytes wait in out.control
 	largeBufSize     atomic.Int64  // size of the read buffer while it holds a large packet
@@ -170,7 +170,8 @@ func (who *identity) credentials() Credentials {
 
 func newClient(b *Broker, conn net.Conn, info ConnInfo) *client {
 	cfg := b.Config()
-	c := &client{identity: identity{b: b, info: info}, cfg: cfg, sock: socket{conn: conn}, done: make(chan struct{}), maxPacketIn: cfg.MaxPacketSize, receiveMax: cfg.ReceiveMaximum}
+	c := &client{identity: identity{b: b, info: info}, cfg: cfg, sock: socket{conn: conn}, done: make(chan struct{})}
+	c.maxPacketIn, c.receiveMax = cfg.MaxPacketSize, cfg.ReceiveMaximum
 	c.cond.L = &c.mu
 	c.limiter.b = b
 	c.out.receipts = receiptRecorder{conn: c, retained: &c.out.retained, b: b}
@@ -190,13 +191,3 @@ type backgroundConn interface {
 	noteProgress()
 	wakeWriter()
 }
-
-// spawn runs f on a goroutine for which the connection waits when it ends.
-func (c *client) spawn(f func()) {
-	c.wg.Go(func() {
-		defer c.recoverPanic()
-		f()
-	})
-}
-
-func (c *client) isClosingLocked() bool { return c.out.closing }

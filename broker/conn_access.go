@@ -54,10 +54,7 @@ func (c *client) awaitChange() bool {
 	c.flushBatch()
 	defer c.markReaderBlocked()()
 	for pause := time.Millisecond; c.b.deps.LacksChange(); pause = min(2*pause, maxChangePause) {
-		c.mu.Lock()
-		closing := c.out.closing
-		c.mu.Unlock()
-		if closing {
+		if c.isClosing() {
 			return false
 		}
 		time.Sleep(pause)

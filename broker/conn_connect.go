@@ -305,7 +305,7 @@ func (c *client) startSending(connack []byte) error {
 	o.open = true
 	o.control = append(connack, o.control...)
 	c.wakeWriter()
-	c.out.retained.start()
+	o.retained.start()
 	return nil
 }
 

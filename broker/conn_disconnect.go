@@ -136,7 +136,7 @@ func (c *client) addSessionProgress(rel *logpb.Release) {
 	rel.Client, rel.Epoch = c.id, c.epoch
 	rel.Cursor, rel.Inflight = uint64(o.currentCursor()), o.inflightRecords()
 	rel.Replayed, rel.Playbacks, o.progressed = o.retained.takeProgress(true), o.replays.takeCursors(true), false
-	rel.Receipts = c.out.receipts.finalReport(&c.out.inflight, c.user)
+	rel.Receipts = o.receipts.finalReport(&o.inflight, c.user)
 	if o.member != nil {
 		oldest, newest := o.inflight.unfinishedJobs()
 		rel.Unsent, rel.UnfinishedJob, rel.LastJob = o.member.unsent, uint64(oldest), uint64(o.member.finished)
@@ -233,7 +233,7 @@ func (c *client) endSession() {
 	b.detachClient(c)
 	b.n.connected.Add(-1)
 	if takenOver {
-		c.reportIfActive()
+		c.reportIfActive(c.flow.quietTime(c.b.tick.Load()))
 	}
 	b.recordClientEvent(ClientEvent{Client: c.id, User: c.user, Remote: c.info.Remote, Reason: c.describeDisconnect(lost)})
 	defer c.logDisconnect(end) // after the disconnect record, because the server log may block
@@ -275,7 +275,7 @@ func (c *client) closeAndWait() {
 	c.sock.linger(c.b.lingerLimiter)
 	c.mu.Lock()
 	o.closed = true
-	c.out.receipts.close()
+	o.receipts.close()
 	o.discardQueued()
 	c.updateBacklog()
 	c.mu.Unlock()

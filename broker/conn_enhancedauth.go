@@ -55,7 +55,7 @@ func (c *client) runEnhancedAuth(ctx context.Context, cred Credentials, data []b
 
 // sendChallenge sends data in an AUTH packet, and waits for the data of the client's response.
 func (c *client) sendChallenge(data []byte) ([]byte, error) {
-	b, err := codec.AppendPacket(nil, c.authPacket(codec.ReasonContinueAuthentication, data))
+	b, err := codec.AppendPacket(nil, c.auth.packet(c.maxPacketOut, codec.ReasonContinueAuthentication, data))
 	if err != nil {
 		return nil, err
 	}
@@ -80,11 +80,11 @@ func (c *client) sendChallenge(data []byte) ([]byte, error) {
 	return bytes.Clone(p.Properties.AuthenticationData), nil
 }
 
-func (c *client) authPacket(reason byte, data []byte) *packets.Packet {
+func (a *enhancedAuth) packet(maxSize int, reason byte, data []byte) *packets.Packet {
 	p := &packets.Packet{FixedHeader: packets.FixedHeader{Type: packets.Auth}, ProtocolVersion: 5, ReasonCode: reason}
-	p.Properties.AuthenticationMethod = c.auth.method
+	p.Properties.AuthenticationMethod = a.method
 	p.Properties.AuthenticationData = data
-	p.Mods.MaxSize = uint32(c.maxPacketOut)
+	p.Mods.MaxSize = uint32(maxSize)
 	return p
 }
 
@@ -112,7 +112,7 @@ func (c *client) reauthenticate(p *packets.Packet) error {
 	if done {
 		reason, c.auth.exchange = codec.ReasonSuccess, nil
 	}
-	b, err := codec.AppendPacket(nil, c.authPacket(reason, reply))
+	b, err := codec.AppendPacket(nil, c.auth.packet(c.maxPacketOut, reason, reply))
 	if err != nil {
 		return err
 	}

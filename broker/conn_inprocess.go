@@ -230,7 +230,7 @@ func (c *client) acksQoS0(s *session.Subscription) bool {
 // appendPublish appends m to dst as a PUBLISH for c, with its remaining expiry, topic alias and origin. pos
 // is its Raft log position, or 0. The writer sends the rest of a large payload without copying it.
 func (c *client) appendPublish(dst []byte, m *session.Message, pos session.Pos, o codec.PublishOptions) []byte {
-	c.setRemainingExpiry(m, &o)
+	c.setRemainingExpiry(&c.b.clock, m, &o)
 	c.setTopicAlias(m.Topic, &o)
 	if len(o.SubscriptionIDs) > 1 && c.version == 5 && c.inProcess == nil && !c.b.deps.SeparateCopies() {
 		c.addToReport(&c.singleCopies, 1)

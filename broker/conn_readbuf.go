@@ -129,10 +129,7 @@ func (c *client) shrinkIdleReadBuf() error {
 	if err := c.sock.conn.SetReadDeadline(time.Time{}); err != nil {
 		return err
 	}
-	c.mu.Lock()
-	closing := c.out.ignoresInput()
-	c.mu.Unlock()
-	if closing {
+	if c.shouldStopReading() {
 		return errDone // the writer may have set the deadline to end the reader
 	}
 	c.in.hasPooled.Store(false)

@@ -111,7 +111,7 @@ func (who *identity) reportProblem(r problems.Report) {
 	if len(who.info.Certificates) > 0 && !who.accepted.Load() {
 		r.Detail = append([]any{"certificate", subjectOf(who.info.Certificates[0])}, r.Detail...)
 	}
-	who.traceRefusal(&r)
+	who.traceClientEvent(StepRefused, r.String)
 	who.b.deps.Problems.Record(r)
 }
 

@@ -193,3 +193,8 @@ func (who *identity) reportSlowClient(reason, why string, detail ...any) {
 	}
 	who.b.wg.Go(func() { who.reportProblem(r) })
 }
+
+// quietTime returns for how long nothing has been read from the client.
+func (f *socketProgress) quietTime(now int64) time.Duration {
+	return time.Duration(max(0, now-f.lastRead.Load()))
+}

@@ -49,7 +49,7 @@ func (c *client) queueSubAcks(a subAcks) {
 		return
 	}
 	if o.subacks = append(o.subacks, a); len(o.subacks) == 1 {
-		c.wg.Go(func() { c.subAckLoop(a) })
+		c.spawn(func() { c.subAckLoop(a) })
 	}
 }
 
@@ -66,7 +66,6 @@ func (a *subAcks) isSynced() bool {
 // subAckLoop sends the queued SUBACKs, starting with a, as the other nodes learn their filters. It has its
 // own goroutine, because a client may wait for a SUBACK before it acknowledges earlier retained messages.
 func (c *client) subAckLoop(a subAcks) {
-	defer c.recoverPanic()
 	for more := true; more; a, more = c.sendFirstSubAcks() {
 		if a.synced != nil {
 			select {
@@ -105,6 +104,6 @@ func (c *client) sendSubAcks(a subAcks) {
 	for _, f := range a.retained {
 		f.subackQueued = true
 	}
-	c.out.retained.start()
-	c.out.replays.unblock(a.historyFilters)
+	o.retained.start()
+	o.replays.unblock(a.historyFilters)
 }

@@ -192,7 +192,7 @@ func (c *client) leaveInStore(pos session.Pos, mg *mergedSubs, m *session.Messag
 
 // offerDurable queues a copy of a message that is also in the session's stored queue. The caller holds mu.
 func (c *client) offerDurable(pos session.Pos, mg *mergedSubs, enc *packetCache) {
-	c.trackUnacked(pos, mg.copyID())
+	c.out.trackUnacked(pos, mg.copyID())
 	if !c.checkDeliverable(enc.m, 1, mg) {
 		c.recordIfExpired(enc.m, pos)
 		c.settle(pos, mg.copyID())

@@ -95,3 +95,12 @@ func (e *encoder) fitsMaxPacket(m *session.Message, qos byte, ids []uint32) bool
 	}
 	return e.publishSize(m, o) <= e.maxPacketOut
 }
+
+// setRemainingExpiry sets in o the time that is left of m's Message Expiry Interval [MQTT-3.3.2-6].
+func (e *encoder) setRemainingExpiry(clock *clusterClock, m *session.Message, o *codec.PublishOptions) {
+	if m.ExpiresAt == 0 || e.version < 5 {
+		return
+	}
+	left := max(m.ExpiresAt-clock.millis(), 1)
+	o.Expiry, o.HasExpiry = uint32((left+999)/1000), true
+}

@@ -102,7 +102,7 @@ func (c *client) sharedHandedOver(upTo session.Pos) <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	o := &c.out
-	if o.member == nil || c.isHandedOver(upTo, false) {
+	if o.member == nil || o.isHandedOver(c.window, c.bridge, upTo, false) {
 		return nil
 	}
 	if o.member.reported > 0 && o.member.hasUnsentUpTo(o.member.given) {
@@ -121,7 +121,7 @@ func (c *client) sharedHandedOver(upTo session.Pos) <-chan struct{} {
 		defer timer.Stop()
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		for !o.closing && !c.isHandedOver(upTo, late) {
+		for !o.closing && !o.isHandedOver(c.window, c.bridge, upTo, late) {
 			c.cond.Wait()
 		}
 		o.member.waiters--
@@ -131,9 +131,8 @@ func (c *client) sharedHandedOver(upTo session.Pos) <-chan struct{} {
 
 // isHandedOver reports whether the shared messages up to a position are written, and at QoS 2 also their PUBRELs, at
 // which most clients pass a message to the application. If late, it ignores what only waits for the client. The
-// caller holds mu.
-func (c *client) isHandedOver(upTo session.Pos, late bool) bool {
-	o := &c.out
+// caller holds client.mu.
+func (o *outgoing) isHandedOver(window int, isBridge bool, upTo session.Pos, late bool) bool {
 	for _, f := range o.inflight.all() {
 		if f.qos == 2 && f.durable && f.pos <= upTo && (f.pubrelWaits || !f.received && !late) {
 			return false
@@ -149,7 +148,7 @@ func (c *client) isHandedOver(upTo session.Pos, late bool) bool {
 	}
 	unsent := o.behind && o.readPos < upTo || hasSharedMessage(&o.queue, upTo) ||
 		slices.ContainsFunc(o.retained.deliveries, func(f *retainedDelivery) bool { return hasSharedMessage(&f.deferred, upTo) })
-	return !unsent || late && (o.inflight.len() >= c.window || o.retained.isActive() || c.bridge)
+	return !unsent || late && (o.inflight.len() >= window || o.retained.isActive() || isBridge)
 }
 
 // hasSharedMessage reports whether q holds a message of a share group at or before a position.

@@ -89,7 +89,7 @@ func (c *client) checkSkipped(now int64) {
 	if len(skipped) > 0 {
 		c.storeSkipped(skipped)
 	}
-	isFull, isStuck := c.isWindowStuck(now)
+	isFull, isStuck := c.out.isWindowStuck(c.window, now)
 	if again || isFull {
 		c.scheduleSkipCheck()
 	}
@@ -99,10 +99,9 @@ func (c *client) checkSkipped(now int64) {
 	}
 }
 
-// isWindowStuck reports whether a member's window is full, and whether it has been so for too long. The caller holds mu.
-func (c *client) isWindowStuck(now int64) (isFull, isStuck bool) {
-	o := &c.out
-	if o.member == nil || c.window < minStuckWindow || o.inflight.len() < c.window {
+// isWindowStuck reports whether a member's window is full, and whether it has been so for too long. The caller holds client.mu.
+func (o *outgoing) isWindowStuck(window int, now int64) (isFull, isStuck bool) {
+	if o.member == nil || window < minStuckWindow || o.inflight.len() < window {
 		return false, false
 	}
 	since, timeout := o.acked.lastAt, stuckTimeout
@@ -152,7 +151,7 @@ func (c *client) storeSkipped(positions []session.Pos) {
 		if f.skipped = true; f.isJob {
 			c.addToReport(&c.skippedJobs, 1)
 		}
-		c.out.receipts.recordSkipped(&f)
+		o.receipts.recordSkipped(&f)
 		o.inflight.put(id, f)
 		state := session.OutSent
 		if f.received {

@@ -59,8 +59,8 @@ func (m *memberState) mustWaitForSuspect(c jobHolder, inflight *inflightTable, c
 // window if that changes it. The caller holds mu.
 func (c *client) holdBackJobs(until int64) {
 	o := &c.out
-	before := c.out.member.groupWindow(c.window)
-	if o.member.suspects.holdUntil = until; c.out.member.groupWindow(c.window) != before {
+	before := o.member.groupWindow(c.window)
+	if o.member.suspects.holdUntil = until; o.member.groupWindow(c.window) != before {
 		c.noteProgress()
 	}
 	if until != 0 {

@@ -191,7 +191,7 @@ func (c *client) fillBuffer(b []byte) []byte {
 	}
 	var sent [3]int
 	for leased := false; len(b) < bufSize && (c.inProcess == nil || !c.inProcess.isHeldByPacer()); {
-		if c.canSendQoS0() {
+		if o.canSendQoS0(c.b.tick.Load()) {
 			b = c.appendNextQoS0(b, &sent[0])
 		} else if o.pending.canPop() {
 			if c.stopAtDeniedJob(&o.pending.q.at(0).outMessage) {
@@ -230,10 +230,10 @@ func (c *client) canSendNext(leased *bool) bool {
 	o := &c.out
 	// A replay waits until the session has nothing else to send, and leaves a quarter of the Receive Maximum free.
 	if o.replays != nil && o.queue.len() == 0 && !o.behind && !o.retained.isActive() && o.inflight.len() < max(c.window*3/4, 1) {
-		c.out.replays.enqueueOne(c, c.window)
+		o.replays.enqueueOne(c, c.window)
 	}
-	c.out.member.recheckHeldJobs(c, &o.inflight, &c.b.clock)
-	if o.queue.len() > 0 && o.queue.at(0).isJob && c.out.member.mustWaitForSuspect(c, &o.inflight, &c.b.clock, o.queue.at(0)) && !o.passJobs() {
+	o.member.recheckHeldJobs(c, &o.inflight, &c.b.clock)
+	if o.queue.len() > 0 && o.queue.at(0).isJob && o.member.mustWaitForSuspect(c, &o.inflight, &c.b.clock, o.queue.at(0)) && !o.passJobs() {
 		return false
 	}
 	if o.queue.len() > 0 && o.isReturned(o.queue.at(0)) {
@@ -341,7 +341,7 @@ func (c *client) beginDelivery(m *outMessage) bool {
 		o.inflight.put(m.id, inflightMessage{
 			pos: m.pos, copyID: m.copyID, qos: m.qos, durable: m.durable, qos2Logged: m.qos2Logged,
 			isJob: m.isJob, skipped: m.skipped, size: int32(m.m.Size()), sentAt: c.b.tick.Load(),
-			retained: m.retained, replayed: m.replayed, tracking: c.out.receipts.newTracking(m.m),
+			retained: m.retained, replayed: m.replayed, tracking: o.receipts.newTracking(m.m),
 		})
 	}
 	waits := m.qos2Logged && !resumed
@@ -408,6 +408,14 @@ func (c *client) queueControl(appendPacket func(dst []byte) []byte) {
 	}
 	c.out.control = appendPacket(c.out.control)
 	c.wakeWriter()
+}
+
+// spawn runs f on a goroutine for which the connection waits when it ends.
+func (c *client) spawn(f func()) {
+	c.wg.Go(func() {
+		defer c.recoverPanic()
+		f()
+	})
 }
 
 // recoverPanic is deferred in a connection's goroutines, so that a panic closes only that connection.

@@ -30,9 +30,10 @@ type clientReplays struct {
 	cancelSearch       func() // aborts the search for the start of a new replay; may be nil
 }
 
-// replayConn is the connection for which clientReplays reads and buffers messages. The calls need client.mu.
+// replayConn is the connection for which clientReplays reads and buffers messages.
 type replayConn interface {
 	backgroundConn
+	// These need client.mu.
 	permissions() *cachedPermissions
 	canPrefetch(bytes int) bool
 	chargeShared(data []byte) bool
@@ -202,7 +203,7 @@ func (pl *clientReplays) awaitTurn(took time.Duration) (p *historyReplay, q play
 	return p, q
 }
 
-// readPage runs q, and then gives up the turn in the scan queue that awaitHistoryTurn acquired.
+// readPage runs q, and then gives up the turn in the scan queue that awaitTurn acquired.
 func (pl *clientReplays) readPage(q playback.Query) (playback.Page, error) {
 	defer pl.b.longScans.leaveAndWakeNext(pl.cond)
 	return pl.b.deps.History.Read(q)

@@ -188,3 +188,5 @@ func (c *client) isClosing() bool {
 	defer c.mu.Unlock()
 	return c.out.closing
 }
+
+func (c *client) isClosingLocked() bool { return c.out.closing }

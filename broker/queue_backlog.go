@@ -116,7 +116,7 @@ func (c *client) updateBacklog() {
 		}
 		return
 	}
-	h := c.ensureCharge()
+	h := o.charge.start(c.b)
 	if d := held - h.sharedBytes - h.ownBytes; d >= backlogAllowance/4 || d < 0 {
 		h.ownBytes += d
 		h.backlog.bytes.Add(int64(d))
@@ -124,11 +124,10 @@ func (c *client) updateBacklog() {
 	c.b.evictIfNeeded()
 }
 
-// ensureCharge returns the client's backlog charge, and starts it if the client was within its allowance.
-func (c *client) ensureCharge() *backlogCharge {
-	h := &c.out.charge
+// start begins the charge if the client was within its allowance, and returns h.
+func (h *backlogCharge) start(b *Broker) *backlogCharge {
 	if h.backlog == nil {
-		h.backlog, h.since = &c.b.backlog, c.b.tick.Load()
+		h.backlog, h.since = &b.backlog, b.tick.Load()
 	}
 	return h
 }
@@ -140,7 +139,7 @@ func (c *client) chargeShared(data []byte) bool {
 	if len(data) < minSharedPayload || c.out.heldBytes() <= backlogAllowance {
 		return false
 	}
-	h := c.ensureCharge()
+	h := c.out.charge.start(c.b)
 	u := h.uses[&data[0]]
 	if u.n++; u.n == 1 {
 		u.sharedPayload = h.backlog.acquirePayload(data)

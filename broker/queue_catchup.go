@@ -144,7 +144,7 @@ func (c *client) enqueueStored(q *fsm.Queued) {
 	copies, extra := c.appendStoredCopies(buf[:0], q, resumed), false
 	// All copies are tracked before any is settled, so that the next connection learns of the settled ones.
 	for i := range copies {
-		c.trackUnacked(q.Pos, copies[i].copyID())
+		o.trackUnacked(q.Pos, copies[i].copyID())
 	}
 	for i := range copies {
 		mg := &copies[i]
@@ -162,7 +162,7 @@ func (c *client) enqueueStored(q *fsm.Queued) {
 			}
 		}
 		if due && extra {
-			c.out.receipts.record(q.Message, fsm.OutcomeExtraCopy)
+			o.receipts.record(q.Message, fsm.OutcomeExtraCopy)
 		}
 		extra = extra || due
 		// If it has a packet ID, the writer checks the permissions, because it may have to complete a QoS 2 exchange.
@@ -223,7 +223,7 @@ func (c *client) skipStored(pos session.Pos) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if o := &c.out; !o.behind && !o.closing && !o.retained.isActive() && pos > o.readPos {
-		c.trackUnacked(pos, 0)
+		c.out.trackUnacked(pos, 0)
 		c.settle(pos, 0)
 	}
 }

@@ -43,12 +43,12 @@ func (o *outgoing) appendDeferred(qos0 *fifo[qos0Entry], queue *fifo[outMessage]
 }
 
 // lastUnreadPos returns the position up to which a connection that is behind must still read its stored
-// queue, or 0 if it is not behind. The caller holds mu.
-func (c *client) lastUnreadPos() session.Pos {
-	if !c.out.behind {
+// queue, or 0 if it is not behind. The caller holds client.mu.
+func (o *outgoing) lastUnreadPos(epoch uint64) session.Pos {
+	if !o.behind {
 		return 0
 	}
-	return max(c.out.lastUnread, session.Pos(c.epoch))
+	return max(o.lastUnread, session.Pos(epoch))
 }
 
 // qos0Place is where a QoS 0 entry stands among a client's other messages. See the fields of qos0Entry.
@@ -76,9 +76,8 @@ func (o *outgoing) isNext(p qos0Place) bool {
 }
 
 // canSendQoS0 reports whether the first QoS 0 entry may be written now: it is next in order, or has waited
-// for qos0OrderTimeout. It starts and resets that timeout. The caller holds mu.
-func (c *client) canSendQoS0() bool {
-	o := &c.out
+// for qos0OrderTimeout. It starts and resets that timeout. The caller holds client.mu.
+func (o *outgoing) canSendQoS0(now int64) bool {
 	// Overtaking ends with the messages that caused it. The queues of a busy client may never be empty.
 	if o.qos0Since != 0 && o.isNext(o.qos0WaitsAt) {
 		o.qos0Since = 0
@@ -91,7 +90,7 @@ func (c *client) canSendQoS0() bool {
 		return true
 	}
 	if o.qos0Since == 0 {
-		o.qos0Since, o.qos0WaitsAt = c.b.tick.Load(), first
+		o.qos0Since, o.qos0WaitsAt = now, first
 	}
-	return c.b.tick.Load()-o.qos0Since >= int64(qos0OrderTimeout)
+	return now-o.qos0Since >= int64(qos0OrderTimeout)
 }

@@ -203,7 +203,7 @@ func (c *client) pushQoS0(p qos0Entry) {
 		c.countDroppedOut(dropQueueFull, p.n)
 		c.addToReport(&c.droppedFull, p.n)
 		c.traceQoS0(StepDropped, &p, dropQueueFull)
-		c.out.receipts.recordDrop(dropQueueFull, p.m)
+		o.receipts.recordDrop(dropQueueFull, p.m)
 		return
 	}
 	c.traceQoS0(StepQueued, &p, "")
@@ -213,7 +213,7 @@ func (c *client) pushQoS0(p qos0Entry) {
 	if c.flow.isWriteBlocked(c.b.tick.Load()) {
 		o.copySmallEntry(&p)
 	}
-	p.after = c.lastUnreadPos()
+	p.after = o.lastUnreadPos(c.epoch)
 	if n := o.qos0.len(); n > 0 && !o.retained.isActive() {
 		if last := o.qos0.at(n - 1); last.seq == o.seq && last.after == p.after && last.tryExtend(&p) {
 			c.updateBacklog()
@@ -224,8 +224,8 @@ func (c *client) pushQoS0(p qos0Entry) {
 		c.chargeShared(p.sharedData())
 	}
 	c.updateBacklog()
-	if f := o.retained.last(); f != nil {
-		o.appendQoS0(&f.deferredQoS0, p)
+	if all := o.retained.deliveries; len(all) > 0 {
+		o.appendQoS0(&all[len(all)-1].deferredQoS0, p)
 		return
 	}
 	o.appendQoS0(&o.qos0, p)
@@ -261,8 +261,8 @@ func (c *client) pushMessage(m outMessage) {
 		m.frame = nil // It would be a second copy that the backlog does not count.
 	}
 	c.updateBacklog()
-	if f := o.retained.last(); f != nil && (!m.durable || !o.behind) {
-		o.appendMessage(&f.deferred, m)
+	if all := o.retained.deliveries; len(all) > 0 && (!m.durable || !o.behind) {
+		o.appendMessage(&all[len(all)-1].deferred, m)
 		o.deferredCount++
 		return
 	}
@@ -270,9 +270,9 @@ func (c *client) pushMessage(m outMessage) {
 }
 
 // trackUnacked records that a copy of the stored message at pos is due. The cursor cannot pass it until settle.
-func (c *client) trackUnacked(pos session.Pos, copyID session.Copy) {
-	c.out.unacked.add(pos, copyID)
-	c.out.readPos = max(c.out.readPos, pos)
+func (o *outgoing) trackUnacked(pos session.Pos, copyID session.Copy) {
+	o.unacked.add(pos, copyID)
+	o.readPos = max(o.readPos, pos)
 }
 
 // settle records that a copy of the stored message at pos was acknowledged or skipped, so the cursor may pass it.
@@ -418,13 +418,4 @@ func (c *client) appendEncoded(dst []byte, m *outMessage) []byte {
 	}
 	o := codec.PublishOptions{QoS: m.qos, Dup: m.dup, Retain: m.retain, PacketID: m.id, SubscriptionIDs: m.ids}
 	return c.appendPublish(dst, m.m, m.pos, o)
-}
-
-// setRemainingExpiry sets in o the time that is left of m's Message Expiry Interval [MQTT-3.3.2-6].
-func (c *client) setRemainingExpiry(m *session.Message, o *codec.PublishOptions) {
-	if m.ExpiresAt == 0 || c.version < 5 {
-		return
-	}
-	left := max(m.ExpiresAt-c.b.clock.millis(), 1)
-	o.Expiry, o.HasExpiry = uint32((left+999)/1000), true
 }

@@ -183,7 +183,7 @@ func (c *client) takeProgress(urgent bool) *logpb.SessionProgress {
 	o := &c.out
 	o.reportPending = false
 	p := o.currentCursor()
-	due := o.receipts.hasNews()
+	due := o.receipts.hasUnreported()
 	if o.closed || o.sessionLost || p <= o.cursor && !o.progressed && !due || due && o.receipts.pending.reports > 0 && !urgent {
 		return nil
 	}
@@ -191,7 +191,7 @@ func (c *client) takeProgress(urgent bool) *logpb.SessionProgress {
 	if o.progressed {
 		r.Replayed, r.Playbacks, o.progressed = o.retained.takeProgress(false), o.replays.takeCursors(false), false
 	}
-	c.out.member.addProgress(c.window, c.inProcess != nil, r)
+	o.member.addProgress(c.window, c.inProcess != nil, r)
 	if due {
 		r.Receipts = o.receipts.report()
 		o.receipts.pending.reports++

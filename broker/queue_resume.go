@@ -44,8 +44,10 @@ func (c *client) attachSession(cl *fsm.Claimed) {
 }
 
 // scatterPacketIDs derives the first packet ID from the epoch, so that the connection is unlikely to reuse the
-// latest IDs of the previous one. The multiplier spreads neighbouring epochs. The caller holds mu.
-func (c *client) scatterPacketIDs() { c.out.lastID = uint16(c.epoch * 0x9E3779B97F4A7C15 >> 48) }
+// latest IDs of the previous one. The multiplier spreads neighbouring epochs. The caller holds client.mu.
+func (o *outgoing) scatterPacketIDs(epoch uint64) {
+	o.lastID = uint16(epoch * 0x9E3779B97F4A7C15 >> 48)
+}
 
 // restoreOutgoing restores the session's cursor, in-flight messages and retained scans. The caller holds mu.
 func (c *client) restoreOutgoing(cl *fsm.Claimed) {
@@ -78,11 +80,11 @@ func (c *client) restoreOutgoing(cl *fsm.Claimed) {
 			c.resumeQoS2(out)
 		}
 	}
-	c.out.retained.resume(cl.Replays)
+	o.retained.resume(cl.Replays)
 	// libmosquitto keeps a second copy of a retransmitted QoS 2 message, and would deliver it in place
 	// of the next message with that packet ID.
 	if cl.Present && c.inProcess == nil && slices.ContainsFunc(cl.Subscriptions, func(s session.Subscription) bool { return s.QoS == 2 }) {
-		c.scatterPacketIDs()
+		o.scatterPacketIDs(c.epoch)
 	}
 	c.resumeReceipts(cl)
 }

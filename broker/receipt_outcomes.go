@@ -39,7 +39,8 @@ type receiptOutcome struct {
 	code byte
 }
 
-// receiptRecorder records what happens to a connection's messages with receipts. client.mu guards it.
+// receiptRecorder records what happens to a connection's messages with receipts. The caller of each method holds
+// client.mu, which guards it.
 type receiptRecorder struct {
 	conn     interface{ requestReport() }
 	retained interface{ isQueuedUpTo(session.Pos) bool }
@@ -85,12 +86,8 @@ func (rec *receiptRecorder) keyOf(m *session.Message) receiptKey {
 // record records a delivery outcome for m if it has receipts. m may be nil. The caller holds client.mu.
 func (rec *receiptRecorder) record(m *session.Message, kind fsm.Outcome) {
 	if m != nil && m.Receipt != 0 {
-		rec.addOutcomeNow(rec.keyOf(m), kind, 0)
+		rec.addOutcome(receiptOutcome{rec.keyOf(m), time.Now().UnixMilli(), kind, 0})
 	}
-}
-
-func (rec *receiptRecorder) addOutcomeNow(t receiptKey, kind fsm.Outcome, code byte) {
-	rec.addOutcome(receiptOutcome{t, time.Now().UnixMilli(), kind, code})
 }
 
 // addOutcome queues o for the next report. Over the limits, it only widens the range of missing outcomes.
@@ -203,14 +200,14 @@ func (rec *receiptRecorder) retainedQueuedUpTo() session.Pos {
 	return r.subscribed
 }
 
-func (rec *receiptRecorder) hasNews() bool {
+func (rec *receiptRecorder) hasUnreported() bool {
 	r := rec.pending
 	return r != nil && (len(r.outcomes) > 0 || r.missing.To != 0 || rec.retainedQueuedUpTo() > r.retainedDone)
 }
 
 // schedule schedules a progress report if there are receipts to report. The caller holds client.mu.
 func (rec *receiptRecorder) schedule() {
-	if rec.hasNews() {
+	if rec.hasUnreported() {
 		rec.conn.requestReport()
 	}
 }
@@ -294,7 +291,7 @@ func (c *client) resumeReceipts(cl *fsm.Claimed) {
 		return
 	}
 	// A faulty client's late acknowledgement from its previous connection must not confirm another message.
-	c.scatterPacketIDs()
+	c.out.scatterPacketIDs(c.epoch)
 	if len(cl.Replays) > 0 {
 		c.out.receipts.expectRetained(cl.Epoch)
 	}

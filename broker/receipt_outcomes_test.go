@@ -235,7 +235,7 @@ func testUnconfirmedOutcomesAreBounded(t *testing.T) {
 	cl, stream := n.broker.findClient("valve"), n.store.ReceiptFilters()[0].Stream
 	cl.mu.Lock()
 	for i := range maxOutcomes + 10 {
-		cl.out.receipts.addOutcomeNow(receiptKey{session.Pos(1 + i), stream}, fsm.OutcomeSent, 0)
+		cl.out.receipts.addOutcome(receiptOutcome{receiptKey{session.Pos(1 + i), stream}, time.Now().UnixMilli(), fsm.OutcomeSent, 0})
 	}
 	held := len(cl.out.receipts.pending.outcomes)
 	cl.mu.Unlock()

@@ -48,14 +48,6 @@ func (s *retainedSender) isQueuedUpTo(pos session.Pos) bool {
 	return !s.isActive() || s.deliveries[0].at > pos
 }
 
-// last returns the newest unfinished delivery, or nil.
-func (s *retainedSender) last() *retainedDelivery {
-	if !s.isActive() {
-		return nil
-	}
-	return s.deliveries[len(s.deliveries)-1]
-}
-
 // retainedDelivery sends the retained messages for one burst of SUBSCRIBE packets. They are read in chunks,
 // and after pinTimeout each chunk uses a new view of the store, so that a slow client holds none open. A
 // message that was replaced meanwhile arrives as a normal publish, and one that was cleared is not sent.
@@ -93,7 +85,7 @@ func (c *client) addRetainedDelivery(list []*retainedDelivery, reqs []*filterReq
 		return list
 	}
 	if receipts := c.b.deps.Receipts(); slices.ContainsFunc(reqs, func(r *filterRequest) bool { return receipts.Overlaps(r.Filter) }) {
-		defer c.out.receipts.expectRetained(at)
+		defer o.receipts.expectRetained(at)
 	}
 	if !slices.ContainsFunc(reqs, (*filterRequest).wantsRetained) {
 		return list
@@ -393,7 +385,7 @@ func (c *client) enqueueDeferred(f *retainedDelivery) {
 		o.discardResumedRetained()
 	}
 	o.appendDeferred(&f.deferredQoS0, &f.deferred)
-	c.out.receipts.schedule()
+	o.receipts.schedule()
 	c.cond.Broadcast()
 	c.wakeWriter()
 }

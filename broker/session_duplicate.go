@@ -18,15 +18,10 @@ import (
 // sooner, so each of two that share an ID is taken over within this time of its CONNECT.
 const activeWithin = 5 * time.Second
 
-// quietTime returns for how long nothing has been read from the client.
-func (f *socketProgress) quietTime(now int64) time.Duration {
-	return time.Duration(max(0, now-f.lastRead.Load()))
-}
-
 // reportIfActive is called for a connection that has been taken over.
-func (c *client) reportIfActive() {
-	if c.flow.quietTime(c.b.tick.Load()) < activeWithin {
-		c.reportProblem(problems.Report{Reason: problems.DuplicateID, User: c.user})
+func (who *identity) reportIfActive(quiet time.Duration) {
+	if quiet < activeWithin {
+		who.reportProblem(problems.Report{Reason: problems.DuplicateID, User: who.user})
 	}
 }
 

@@ -70,7 +70,7 @@ func (c *client) onQoS2StatesApplied(r fsm.Result, states []*logpb.Out, rels []u
 			continue
 		}
 		if m.retained != nil {
-			c.out.retained.settle(m.retained) // from now on its QoS 2 state holds the retained message
+			o.retained.settle(m.retained) // from now on its QoS 2 state holds the retained message
 		}
 	}
 	c.wakeWriter()
@@ -97,7 +97,7 @@ func (c *client) handlePubrec(id uint16, reason byte) {
 		}
 	case f.isAckPremature():
 	case reason >= 0x80:
-		c.out.receipts.recordAck(&f, reason)
+		o.receipts.recordAck(&f, reason)
 		// The client refuses it: there is no PUBREL [MQTT-4.3.3-4].
 		c.traceAck(id, &f, reason)
 		c.endQoS2(id, f)

@@ -11,7 +11,6 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
-	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
@@ -262,9 +261,6 @@ func (b *Broker) TraceStep(s Step) {
 		}
 	}
 }
-
-// traceRefusal adds a refusal, which may be that of the login, to the traces of this client.
-func (who *identity) traceRefusal(r *problems.Report) { who.traceClientEvent(StepRefused, r.String) }
 
 // traceLogin adds to the traces of this client which external authentication backend admitted its user.
 func (who *identity) traceLogin() {
