@@ -26,6 +26,18 @@ const (
 // Alarms are the recorded alarms, by ascending ID. Neither the list nor a record may be changed.
 type Alarms []*logpb.Alarm
 
+// alarmTable holds the alarms and their options.
+type alarmTable struct {
+	*common
+	batch   *batch
+	list    Alarms
+	options *logpb.AlarmOptions // nil before the first edit
+
+	publisher interface {
+		publishInternal(p session.Pos, m *session.Message) bool
+	}
+}
+
 // Alarms returns the active and the ended alarms. It does not block.
 func (s *Store) Alarms() Alarms { return s.visible.Load().alarms }
 
@@ -62,32 +74,35 @@ func (all Alarms) search(id uint64) (int, bool) {
 
 func alarmKey(id uint64) []byte { return binary.BigEndian.AppendUint64([]byte{keyAlarm}, id) }
 
-func (st *state) setAlarms(all Alarms) { st.updateVisible(func(t *visibleState) { t.alarms = all }) }
+func (al *alarmTable) setAlarms(all Alarms) {
+	al.list = all
+	al.updateVisible(func(t *visibleState) { t.alarms = all })
+}
 
-func (a *applier) storeAlarm(rec *logpb.Alarm) {
-	all := slices.Clone(a.visible.alarms)
+func (al *alarmTable) storeAlarm(rec *logpb.Alarm) {
+	all := slices.Clone(al.list)
 	if i, found := all.search(rec.Id); found {
 		all[i] = rec
 	} else {
 		all = append(all, rec)
 	}
-	a.setProto(alarmKey(rec.Id), rec)
-	a.setAlarms(all)
+	al.batch.setProto(alarmKey(rec.Id), rec)
+	al.setAlarms(all)
 }
 
-func (a *applier) applyAlarmPut(c *logpb.AlarmPut) {
+func (al *alarmTable) applyAlarmPut(c *logpb.AlarmPut) {
 	for _, change := range c.Clearing {
-		if old := a.visible.alarms.Find(change.Id); old != nil && old.Ended == 0 {
+		if old := al.list.Find(change.Id); old != nil && old.Ended == 0 {
 			rec := proto.CloneOf(old)
 			rec.ClearingSince = change.ClearingSince
-			a.storeAlarm(rec)
+			al.storeAlarm(rec)
 		}
 	}
 	for _, change := range c.Changes {
-		if rec := a.visible.alarms.mergeRevision(change.Alarm); rec != nil {
-			a.storeAlarm(rec)
-			a.trimAlarms()
-			a.publishInternal(a.takePos(), &session.Message{Topic: change.Topic, Payload: change.Payload, QoS: 1, Stamp: a.now})
+		if rec := al.list.mergeRevision(change.Alarm); rec != nil {
+			al.storeAlarm(rec)
+			al.trimAlarms()
+			al.publisher.publishInternal(al.takePos(), &session.Message{Topic: change.Topic, Payload: change.Payload, QoS: 1, Stamp: al.now})
 		}
 	}
 }
@@ -117,8 +132,8 @@ func (all Alarms) mergeRevision(proposed *logpb.Alarm) *logpb.Alarm {
 }
 
 // trimAlarms deletes the alarm whose end was recorded first, if more than MaxEndedAlarms have ended.
-func (a *applier) trimAlarms() {
-	all, ended, first := a.visible.alarms, 0, -1
+func (al *alarmTable) trimAlarms() {
+	all, ended, first := al.list, 0, -1
 	for i, rec := range all {
 		if rec.Ended == 0 {
 			continue
@@ -129,31 +144,50 @@ func (a *applier) trimAlarms() {
 		}
 	}
 	if ended > MaxEndedAlarms {
-		a.del(alarmKey(all[first].Id))
-		a.setAlarms(slices.Delete(slices.Clone(all), first, first+1))
+		al.batch.del(alarmKey(all[first].Id))
+		al.setAlarms(slices.Delete(slices.Clone(all), first, first+1))
 	}
 }
 
-func (a *applier) applyAlarmAck(actor string, c *logpb.AlarmAck) error {
-	old := a.visible.alarms.Find(c.Id)
+func (al *alarmTable) applyAlarmAck(actor string, c *logpb.AlarmAck) error {
+	old := al.list.Find(c.Id)
 	if old == nil || old.Ended != 0 {
 		return refused(fault.AlarmNotActive, c.Id)
 	}
 	rec := proto.CloneOf(old)
-	rec.AcknowledgedBy, rec.AcknowledgedAt, rec.Note = actor, a.toWallMillis(a.now), c.Note
+	rec.AcknowledgedBy, rec.AcknowledgedAt, rec.Note = actor, al.toWallMillis(al.now), c.Note
 	if c.Undo {
 		rec.AcknowledgedBy, rec.AcknowledgedAt, rec.Note = "", 0, ""
 	}
-	a.storeAlarm(rec)
+	al.storeAlarm(rec)
 	return nil
 }
 
-func (a *applier) recordWebhookDeliveries(c *logpb.AlarmNotified) {
+func (al *alarmTable) recordWebhookDeliveries(c *logpb.AlarmNotified) {
 	for _, r := range c.Revisions {
-		if old := a.visible.alarms.Find(r.Id); old != nil && old.Notified < r.Revision && r.Revision <= old.Revision {
+		if old := al.list.Find(r.Id); old != nil && old.Notified < r.Revision && r.Revision <= old.Revision {
 			rec := proto.CloneOf(old)
 			rec.Notified = r.Revision
-			a.storeAlarm(rec)
+			al.storeAlarm(rec)
 		}
 	}
+}
+
+// resumeAlarms makes the revisions and the next ID skip ahead, and stores the notice of a restore or a recovery.
+func (al *alarmTable) resumeAlarms(notice *logpb.Alarm, now uint64) {
+	for _, old := range al.list {
+		if old.Ended != 0 {
+			continue
+		}
+		rec := proto.CloneOf(old)
+		rec.Revision = uint32(skipAhead(uint64(old.Revision), now))
+		if old.Notified == old.Revision {
+			rec.Notified = rec.Revision
+		}
+		al.storeAlarm(rec)
+	}
+	notice = proto.CloneOf(notice)
+	notice.Id = skipAhead(al.list.NextID(), now)
+	al.storeAlarm(notice)
+	al.trimAlarms()
 }

@@ -32,22 +32,23 @@ func FindSilence(all []*logpb.Silence, like *logpb.Silence) int {
 	})
 }
 
-func (st *state) setAlarmOptions(o *logpb.AlarmOptions) {
-	st.updateVisible(func(t *visibleState) { t.alarmOptions = o })
+func (al *alarmTable) setAlarmOptions(o *logpb.AlarmOptions) {
+	al.options = o
+	al.updateVisible(func(t *visibleState) { t.alarmOptions = o })
 }
 
 // applyAlarmOptionsEdit makes an edit, and drops the silences that have ended.
-func (a *applier) applyAlarmOptionsEdit(actor string, c *logpb.AlarmOptionsEdit) {
+func (al *alarmTable) applyAlarmOptionsEdit(actor string, c *logpb.AlarmOptionsEdit) {
 	o := new(logpb.AlarmOptions)
-	if old := a.visible.alarmOptions; old != nil {
+	if old := al.options; old != nil {
 		o = proto.CloneOf(old)
 	}
 	o.Silences = slices.DeleteFunc(o.Silences, func(s *logpb.Silence) bool {
-		return s.Id == c.RemoveSilence || s.Until != 0 && s.Until <= a.wallTime()
+		return s.Id == c.RemoveSilence || s.Until != 0 && s.Until <= al.wallTime()
 	})
 	if c.PutSilence != nil {
 		s := proto.CloneOf(c.PutSilence)
-		s.Since, s.By = a.wallTime(), actor
+		s.Since, s.By = al.wallTime(), actor
 		if i := FindSilence(o.Silences, s); i >= 0 {
 			s.Id, o.Silences[i] = o.Silences[i].Id, s
 		} else if len(o.Silences) < MaxSilences {
@@ -67,6 +68,6 @@ func (a *applier) applyAlarmOptionsEdit(actor string, c *logpb.AlarmOptionsEdit)
 	case bytes.Equal(c.Reseals, o.Webhook.GetSealed()):
 		o.Webhook.Sealed = bytes.Clone(c.PutWebhook.Sealed)
 	}
-	a.setProto(namedKey(keyAlarmOptions, "alarms"), o)
-	a.setAlarmOptions(o)
+	al.batch.setProto(namedKey(keyAlarmOptions, "alarms"), o)
+	al.setAlarmOptions(o)
 }

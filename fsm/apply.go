@@ -1,19 +1,16 @@
 package fsm
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
 	"math"
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/hashicorp/raft"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
-	"google.golang.org/protobuf/proto"
 )
 
 // Apply implements raft.FSM.
@@ -45,11 +42,12 @@ func (s *Store) applyEntries(logs []*raft.Log) {
 	if s.halted != nil {
 		return
 	}
-	defer s.state.streams.unblockViews() // makeVisible does this, unless the store halts first
+	defer s.state.histories.streams.unblockViews() // makeVisible does this, unless the store halts first
 	gen, first := s.gen.Load(), s.state.applied+1
-	a := &applier{state: s.state, gen: gen, db: gen.db, scratch: &s.scratch, blamed: first}
+	a := s.state.applier
+	a.blamed = first
 	defer s.haltOnPanic(a)
-	a.beginBatch(gen.db)
+	a.begin(gen)
 	for _, l := range logs {
 		if l.Index <= s.state.applied {
 			continue
@@ -61,7 +59,7 @@ func (s *Store) applyEntries(logs []*raft.Log) {
 				s.haltApply(fmt.Errorf("apply Raft log entry %d: %w", l.Index, err))
 				return
 			}
-			a.indexChangedBans()
+			a.objects.indexChangedBans()
 			a.notePause(l.Term, before)
 			a.reassignScheduled()
 			a.digestEntry(l.Index)
@@ -93,38 +91,18 @@ func (s *Store) applyEntries(logs []*raft.Log) {
 
 // scratch holds the buffers that apply reuses from one batch of entries to the next.
 type scratch struct {
-	writes
-	gcUpdate
 	decoder
-	events  []Event
-	postTo  []*filter // the filters for which the current message is queued
-	shared  []*group  // the share groups that it matches
-	routed  []routeTarget
-	body    []byte // of a record in a stream
-	encoded []byte // of a record that setProto stores
+	postTo []*filter // the filters for which the current message is queued
+	shared []*group  // the share groups that it matches
 }
 
-// reset empties the buffers for the next batch, and frees them if they have grown unusually large.
-func (s *scratch) reset() {
-	if cap(s.events) > 1<<13 || cap(s.postingValues) > 1<<20 || cap(s.encoded) > 1<<20 {
-		*s = scratch{}
-		return
-	}
-	clear(s.touched)
-	clear(s.moved)
-	clear(s.posted)
-	s.gcUpdate = gcUpdate{touched: s.touched[:0], moved: s.moved[:0], posted: s.posted[:0], removed: s.removed[:0]}
-	clear(s.events)
-	s.events = s.events[:0]
-}
-
-// applier applies one batch of Raft entries to the state, and collects their Pebble writes and events.
+// applier applies batches of Raft entries to the state. It implements sessions, queues and retained messages, and
+// passes the other commands to the state's subjects. Its own fields last for one batch.
 type applier struct {
 	*state
-	gen *generation
-	db  *pebble.DB // of gen
+	*batch
 	*scratch
-	err error // the first storage error, which halts the node
+	gen *generation
 	// uncommitted are this batch's postings for share groups, which reads from Pebble do not see yet.
 	uncommitted map[*filter][]uncommittedMessage
 	// removedPostings are those that this batch deletes, which reads from Pebble still see.
@@ -132,34 +110,32 @@ type applier struct {
 	// expiries are the expiry times of the retained messages that this batch sets, by key, with 0 for none.
 	// They are tracked only while some retained message has an expiry.
 	expiries map[string]int64
-	// delayedWritten are the delayed messages that the batch has stored, by position.
-	delayedWritten map[uint64]*logpb.Delayed
-	// tenantRetained has the tenants' retained messages that this batch sets.
-	tenantRetained map[retainedOfTenant]countedRetained
 	// retainedWritten has the retained messages that this batch sets or deletes, by topic.
 	retainedWritten map[string]retainedOrigin
-	// devicesWritten are the device records that the batch has set, or with nil deleted.
-	devicesWritten map[string]*logpb.Device
-	cuts           []string // the point-in-time copies that the current entry requests
-	// needsFlush is set if the node must have this batch after a crash, even before a leader reports what is
-	// committed. Operators need their tokens most when there is no leader.
-	needsFlush bool
-	// needsSplit is set after a range of retained messages was deleted, which later entries must see in Pebble.
-	needsSplit   bool
-	hasNewFilter bool // lastFilterID has to be stored
-	bansChanged  bool // see indexChangedBans
-	// deferPolicy is set during a bulk change, after which the policy of users and ACLs is rebuilt once.
-	deferPolicy bool
-	// inDeclaredFile is set while the commands of mqcluster apply are applied.
-	inDeclaredFile bool
+	cuts            []string // the point-in-time copies that the current entry requests
+	hasNewFilter    bool     // lastFilterID has to be stored
 	// blamed and command are the entry and the command that a panic now would be reported for.
-	blamed    uint64
-	command   *logpb.Item
-	index     uint64
-	entrySum  uint64 // the EntrySum of the entry at index
-	posOffset int    // the next free offset within the entry at index
+	blamed   uint64
+	command  *logpb.Item
+	entrySum uint64 // the EntrySum of the entry at index
 	// deferred counts the messages that the current entry has put into the queues of share groups.
 	deferred reassignBudget
+}
+
+// begin starts a batch of entries.
+func (a *applier) begin(gen *generation) {
+	a.gen, a.db = gen, gen.db
+	a.beginBatch(gen.db)
+}
+
+// reset forgets the batch that has ended. It keeps the buffers for the next, unless they have grown unusually large.
+func (a *applier) reset() {
+	if cap(a.events) > 1<<13 || cap(a.postingValues) > 1<<20 || cap(a.encoded) > 1<<20 {
+		*a.batch, *a.scratch, a.histories.body = batch{}, scratch{}, nil
+	}
+	a.batch.reset()
+	a.devices.written, a.delayed.written, a.tenants.retained = nil, nil, nil
+	*a = applier{state: a.state, batch: a.batch, scratch: a.scratch}
 }
 
 // commit writes the current batch to Pebble, together with the applied index and the cluster time.
@@ -170,8 +146,8 @@ func (a *applier) commit() {
 		a.set([]byte(metaFilter), uint64Value(a.lastFilterID))
 	}
 	a.storeEntryDigest()
-	a.storeDirtyLedgers()
-	a.storeStreams()
+	a.connectors.storeDirtyLedgers()
+	a.histories.storeStreams()
 	a.storeReferenceMarker()
 	if a.err == nil {
 		a.err = a.writes.commit(a.gen.payloads)
@@ -190,51 +166,6 @@ func (a *applier) splitBatch() {
 	a.uncommitted, a.removedPostings, a.expiries, a.retainedWritten, a.needsSplit = nil, nil, nil, nil, false
 }
 
-func (a *applier) set(k, v []byte) {
-	if a.err == nil {
-		a.err = a.other.Set(k, v, nil)
-	}
-}
-
-func (a *applier) del(k []byte) {
-	if a.err == nil {
-		a.err = a.other.Delete(k, nil)
-	}
-}
-
-// singleDelete deletes the key of a message or a posting. Such a key is set only once, so the write and the
-// deletion can cancel out at a flush, whereas an ordinary tombstone would pass through every level.
-func (a *applier) singleDelete(k []byte) {
-	if a.err == nil {
-		a.err = a.other.SingleDelete(k, nil)
-	}
-}
-
-func (a *applier) delPrefix(prefix []byte) {
-	if a.err == nil {
-		a.err = a.other.DeleteRange(prefix, prefixEnd(prefix), nil)
-	}
-}
-
-func (a *applier) setProto(k []byte, m proto.Message) {
-	// Deterministic, so that the stores of two nodes can be compared.
-	v, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(a.encoded[:0], m)
-	a.encoded, a.err = v, cmp.Or(a.err, err)
-	a.set(k, v)
-}
-
-// takePos allocates the next position (Raft index and offset) in the current entry.
-func (a *applier) takePos() session.Pos {
-	p := session.At(a.index, a.posOffset)
-	a.posOffset++
-	return p
-}
-
-func (a *applier) emit(e Event) {
-	a.events = append(a.events, e)
-	a.accessChanged = a.accessChanged || e.Kind == EventPolicy
-}
-
 // errUnknownCommand halts a node whose version is too old for an entry of the Raft log.
 var errUnknownCommand = errors.New("it contains a command that this version does not support: install the version that the other nodes run")
 
@@ -246,7 +177,7 @@ func (a *applier) applyEntry(index uint64, data []byte) error {
 		return fmt.Errorf("it cannot be decoded: %w", err)
 	}
 	a.index, a.posOffset = index, 0
-	if a.isRetainedExpiryDue(e.Stamp) || a.shouldEvictDevices(e.Stamp) || readsQueues(e) || a.needsSplit {
+	if a.isRetainedExpiryDue(e.Stamp) || a.devices.shouldEvictDevices(e.Stamp) || readsQueues(e) || a.needsSplit {
 		a.splitBatch()
 	}
 	if e.Stamp > a.now {
@@ -258,9 +189,9 @@ func (a *applier) applyEntry(index uint64, data []byte) error {
 		a.recordWallOffset(tick)
 	}
 	a.expireRetained()
-	a.evictDevices()
-	a.deleteExpiredBans()
-	a.expireStreams()
+	a.devices.evictDevices()
+	a.objects.deleteExpiredBans()
+	a.histories.expireStreams()
 	limit := a.stepSize
 	if !a.worksInSteps() {
 		limit = math.MaxInt
@@ -269,7 +200,7 @@ func (a *applier) applyEntry(index uint64, data []byte) error {
 	}
 	a.fireDueTimers(limit)
 	a.disconnectLost(limit)
-	a.releaseDelayed()
+	a.delayed.releaseDelayed()
 	switch c := e.Command.(type) {
 	case *logpb.Entry_Pack:
 		return a.applyCommandBatch(c.Pack)
@@ -284,10 +215,10 @@ func (a *applier) applyEntry(index uint64, data []byte) error {
 			a.recordWallOffset(c.Tick)
 		}
 	case *logpb.Entry_NodeUp:
-		a.startIncarnation(c.NodeUp)
+		a.members.startIncarnation(c.NodeUp)
 	case *logpb.Entry_NodeDown:
-		if m := a.members[c.NodeDown.Node]; m != nil && m.rec.Incarnation == c.NodeDown.Incarnation {
-			a.endIncarnation(m, c.NodeDown.AliveUntil)
+		if m := a.members.byName[c.NodeDown.Node]; m != nil && m.rec.Incarnation == c.NodeDown.Incarnation {
+			a.members.endIncarnation(m, c.NodeDown.AliveUntil)
 		}
 	default:
 		return errUnknownCommand
@@ -298,7 +229,7 @@ func (a *applier) applyEntry(index uint64, data []byte) error {
 // applyCommandBatch applies a node's commands only if p is the next numbered batch of that node's current
 // incarnation (run), which makes resending harmless.
 func (a *applier) applyCommandBatch(p *logpb.Pack) error {
-	m := a.members[p.Node]
+	m := a.members.byName[p.Node]
 	if m == nil || m.rec.Incarnation == 0 || m.rec.Incarnation != p.Incarnation || p.Number < m.nextBatch && planted != reapplyBatch {
 		return nil
 	}
@@ -319,7 +250,7 @@ func (a *applier) applyCommandBatch(p *logpb.Pack) error {
 			return err
 		}
 		if it.By != nil {
-			a.storeAuditRecord(r.Pos, a.auditOutcome(it.By, r.Err))
+			a.audit.storeAuditRecord(r.Pos, a.audit.auditOutcome(it.By, r.Err))
 		}
 		if p.Node == a.node {
 			a.emit(Event{Kind: EventResult, Pos: r.Pos, Number: p.Number, Item: i, Result: r})
@@ -341,7 +272,7 @@ func (a *applier) applyCommand(from owner, it *logpb.Item, topic *topics.Topic[t
 	case *logpb.Item_Publish:
 		a.applyPublish(k.Publish, topic, &r)
 	case *logpb.Item_DelayedPut:
-		a.applyDelayedPut(k.DelayedPut, &r)
+		a.delayed.applyDelayedPut(k.DelayedPut, &r)
 	case *logpb.Item_Claim:
 		a.claims++
 		a.connectionChanges++
@@ -358,8 +289,8 @@ func (a *applier) applyCommand(from owner, it *logpb.Item, topic *topics.Topic[t
 			a.applyProgress(p)
 		}
 		if k.Progress.Recovered {
-			a.appendGapMarkers(GapAfterRecovery)
-			a.receiptsOnRestore()
+			a.histories.appendGapMarkers(GapAfterRecovery)
+			a.receipts.receiptsOnRestore()
 		}
 	case *logpb.Item_Rel:
 		a.applyPubrel(k.Rel, &r)
@@ -372,7 +303,7 @@ func (a *applier) applyCommand(from owner, it *logpb.Item, topic *topics.Topic[t
 	case *logpb.Item_SessionPut:
 		a.applySessionPut(k.SessionPut, &r)
 	default:
-		if r.Err = a.checkTenants(it); r.Err == nil {
+		if r.Err = a.tenants.checkTenants(it); r.Err == nil {
 			return r, a.applyAdminCommand(it, &r)
 		}
 	}
@@ -382,9 +313,17 @@ func (a *applier) applyCommand(from owner, it *logpb.Item, topic *topics.Topic[t
 // sessionAtEpoch returns the client's session if the connection with this epoch still holds it. Otherwise it
 // sets r.Err to ErrStale and returns nil, which fences off commands of replaced connections.
 func (a *applier) sessionAtEpoch(client string, epoch uint64, r *Result) *sess {
-	s := a.sessions[client]
-	if s == nil || s.rec.Epoch != epoch && planted != skipEpochCheck || s.owner.Load() == nil {
+	s := a.heldSession(client, epoch)
+	if s == nil {
 		r.Err = ErrStale
+	}
+	return s
+}
+
+// heldSession is sessionAtEpoch without the Result, which would move to the heap if it were passed through an interface.
+func (st *state) heldSession(client string, epoch uint64) *sess {
+	s := st.sessions[client]
+	if s == nil || s.rec.Epoch != epoch && planted != skipEpochCheck || s.owner.Load() == nil {
 		return nil
 	}
 	return s

@@ -12,76 +12,76 @@ func (a *applier) applyAdminCommand(it *logpb.Item, r *Result) error {
 		if objectVersions[c.Kind] == nil {
 			return errUnknownCommand
 		}
-		if o := (Object{c.Kind, c.Name}); a.objects().Version(o) != c.Version {
+		if o := (Object{c.Kind, c.Name}); a.objects.objects().Version(o) != c.Version {
 			r.Err = errEditConflict(o)
 			return nil
 		}
 	}
 	switch k := it.Kind.(type) {
 	case *logpb.Item_UserLearn:
-		r.Err = a.applyUserLearn(it.Tenant, k.UserLearn, r.Pos)
+		r.Err = a.objects.applyUserLearn(it.Tenant, k.UserLearn, r.Pos)
 	case *logpb.Item_Enrol:
-		r.Err = a.applyEnrol(k.Enrol)
+		r.Err = a.certs.applyEnrol(k.Enrol)
 	case *logpb.Item_AuditPut:
-		a.storeAuditRecord(r.Pos, k.AuditPut)
+		a.audit.storeAuditRecord(r.Pos, k.AuditPut)
 	case *logpb.Item_SecretPut:
-		a.applySecretPut(k.SecretPut)
+		a.tokens.applySecretPut(k.SecretPut)
 	case *logpb.Item_TokenPut:
-		r.Err = a.applyTokenPut(it.Tenant, k.TokenPut)
+		r.Err = a.tokens.applyTokenPut(it.Tenant, k.TokenPut)
 	case *logpb.Item_TokenSpend:
-		r.Err = a.applyTokenSpend(k.TokenSpend)
+		r.Err = a.tokens.applyTokenSpend(k.TokenSpend)
 	case *logpb.Item_TokenRevoke:
-		r.Err = a.applyTokenRevoke(k.TokenRevoke)
+		r.Err = a.tokens.applyTokenRevoke(k.TokenRevoke)
 	case *logpb.Item_ApiTokenPut:
-		r.Err = a.applyAPITokenPut(it.Tenant, k.ApiTokenPut)
+		r.Err = a.tokens.applyAPITokenPut(it.Tenant, k.ApiTokenPut)
 	case *logpb.Item_ApiTokenRemove:
-		r.Err = a.applyAPITokenRemove(k.ApiTokenRemove)
+		r.Err = a.tokens.applyAPITokenRemove(k.ApiTokenRemove)
 	case *logpb.Item_LoginRenew:
-		a.applyLoginRenew(k.LoginRenew)
+		a.tokens.applyLoginRenew(k.LoginRenew)
 	case *logpb.Item_AdminPublish:
-		a.applyAdminPublish(it.Tenant, k.AdminPublish, r)
+		r.Matched = a.applyAdminPublish(it.Tenant, k.AdminPublish, r.Pos)
 	case *logpb.Item_DelayedCancel:
-		r.Err = a.applyDelayedCancel(it.Tenant, k.DelayedCancel)
+		r.Err = a.delayed.applyDelayedCancel(it.Tenant, k.DelayedCancel)
 	case *logpb.Item_ShareSettle:
 		r.Count = a.applyShareSettle(k.ShareSettle)
 	case *logpb.Item_ConnectorNote:
-		r.Err = a.applyConnectorNote(k.ConnectorNote, r)
+		r.Err = a.connectors.applyConnectorNote(k.ConnectorNote, r)
 	case *logpb.Item_MemberPut:
-		a.applyMemberPut(k.MemberPut)
+		a.members.applyMemberPut(k.MemberPut)
 	case *logpb.Item_MemberEndpoint:
-		r.Err = a.applyMemberEndpoint(k.MemberEndpoint)
+		r.Err = a.members.applyMemberEndpoint(k.MemberEndpoint)
 	case *logpb.Item_MemberPlace:
-		r.Err = a.applyMemberPlace(k.MemberPlace)
+		r.Err = a.members.applyMemberPlace(k.MemberPlace)
 	case *logpb.Item_MemberRemove:
-		r.Err = a.applyMemberRemove(k.MemberRemove)
+		r.Err = a.members.applyMemberRemove(k.MemberRemove)
 	case *logpb.Item_CertPut:
-		r.Err = a.applyCertPut(k.CertPut)
+		r.Err = a.certs.applyCertPut(k.CertPut)
 	case *logpb.Item_CertRevoke:
-		r.Err = a.applyCertRevoke(k.CertRevoke)
+		r.Err = a.certs.applyCertRevoke(k.CertRevoke)
 	case *logpb.Item_Resume:
 		a.applyResume(k.Resume)
 	case *logpb.Item_Apply:
-		return a.applyDeclaredFile(it.By.GetActor(), k.Apply, r)
+		return a.objects.applyDeclaredFile(it.By.GetActor(), k.Apply, r)
 	case *logpb.Item_HistorySeal:
-		r.Err = a.applyHistorySeal(k.HistorySeal)
+		r.Err = a.histories.applyHistorySeal(k.HistorySeal)
 	case *logpb.Item_HistoryTrim:
-		r.Err = a.applyHistoryTrim(k.HistoryTrim)
+		r.Err = a.histories.applyHistoryTrim(k.HistoryTrim)
 	case *logpb.Item_HistoryGap:
-		r.Err = a.applyHistoryGap(k.HistoryGap)
+		r.Err = a.histories.applyHistoryGap(k.HistoryGap)
 	case *logpb.Item_DeviceForget:
-		r.Err = a.applyDeviceForget(k.DeviceForget)
+		r.Err = a.devices.applyDeviceForget(k.DeviceForget)
 	case *logpb.Item_DeviceKeep:
-		a.applyDeviceKeep(k.DeviceKeep)
+		a.devices.applyDeviceKeep(k.DeviceKeep)
 	case *logpb.Item_HistoryForget:
-		r.Err = a.applyHistoryForget(k.HistoryForget)
+		r.Err = a.histories.applyHistoryForget(k.HistoryForget)
 	case *logpb.Item_AlarmOptionsEdit:
-		a.applyAlarmOptionsEdit(it.By.GetActor(), k.AlarmOptionsEdit)
+		a.alarms.applyAlarmOptionsEdit(it.By.GetActor(), k.AlarmOptionsEdit)
 	case *logpb.Item_AlarmPut:
-		a.applyAlarmPut(k.AlarmPut)
+		a.alarms.applyAlarmPut(k.AlarmPut)
 	case *logpb.Item_AlarmAck:
-		r.Err = a.applyAlarmAck(it.By.GetActor(), k.AlarmAck)
+		r.Err = a.alarms.applyAlarmAck(it.By.GetActor(), k.AlarmAck)
 	case *logpb.Item_AlarmNotified:
-		a.recordWebhookDeliveries(k.AlarmNotified)
+		a.alarms.recordWebhookDeliveries(k.AlarmNotified)
 	case *logpb.Item_Trim:
 		a.applyTrim(k.Trim)
 	default:
@@ -96,14 +96,14 @@ const APIPublisherPrefix = "$api/"
 
 // applyAdminPublish publishes a message that has no client session, such as an operator's. It comes through
 // the Raft log even at QoS 0, so every node has it.
-func (a *applier) applyAdminPublish(tenant string, c *logpb.AdminPublish, r *Result) {
-	if c.UnlessRetainedAfter != 0 && a.hasNewerRetained(c.Topic, session.Pos(c.UnlessRetainedAfter)) {
-		return
+func (a *applier) applyAdminPublish(tenant string, c *logpb.AdminPublish, at session.Pos) (matched bool) {
+	if c.UnlessRetainedAfter != 0 && a.tenants.hasNewerRetained(c.Topic, session.Pos(c.UnlessRetainedAfter)) {
+		return false
 	}
 	m := &session.Message{
 		Topic: c.Topic, Payload: c.Payload, Properties: c.Properties,
 		QoS: byte(c.Qos), Retain: c.Retain, Publisher: c.Publisher, Stamp: a.now, ExpiresAt: a.expiryTime(c.Expiry),
 		Deadline: c.Deadline,
 	}
-	r.Matched = a.publishMessage(a.topicCache.Get(m.Topic), r.Pos, m, publisherInfo{apiTenant: tenant})
+	return a.publishMessage(a.topicCache.Get(m.Topic), at, m, publisherInfo{apiTenant: tenant})
 }

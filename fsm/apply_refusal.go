@@ -18,13 +18,13 @@ func (r refusal) Unwrap() []error { return []error{r.error, ErrRefused} }
 func refused(code fault.Code, values ...any) error { return refusal{code.New(values...)} }
 
 // auditOutcome returns what the audit log stores for a command that ended with err, which is nil or has a code.
-func (a *applier) auditOutcome(by *logpb.By, err error) *logpb.AuditPut {
+func (al *auditLog) auditOutcome(by *logpb.By, err error) *logpb.AuditPut {
 	if err == nil {
 		return &logpb.AuditPut{By: by}
 	}
 	e := fault.From(err)
 	put := &logpb.AuditPut{By: by, Outcome: string(e.Code), Code: string(e.Code), Args: e.Args}
-	if released, ok := releasedOutcome(e.Code); ok && !a.storesErrorCodes() {
+	if released, ok := releasedOutcome(e.Code); ok && !al.storesErrorCodes() {
 		put.Outcome = released.Sentence(e.Args)
 	}
 	return put
@@ -33,7 +33,7 @@ func (a *applier) auditOutcome(by *logpb.By, err error) *logpb.AuditPut {
 // storesErrorCodes reports whether audit records get a code and arguments instead of a sentence. It goes by the current
 // level, not by the highest one reached: an older node that joins or is downgraded later stores sentences, so from
 // that entry on, all nodes must do so again.
-func (a *applier) storesErrorCodes() bool { return a.level >= LevelV040 }
+func (cm *common) storesErrorCodes() bool { return cm.level >= LevelV040 }
 
 //go:embed released_outcomes.txt
 var releasedOutcomes string

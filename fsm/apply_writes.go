@@ -8,7 +8,73 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"google.golang.org/protobuf/proto"
 )
+
+// batch collects what a batch of Raft entries produces: Pebble writes, events, and work for the garbage collector.
+type batch struct {
+	writes
+	gcUpdate
+	db      *pebble.DB // does not show the writes until they are committed
+	err     error      // the first storage error, which halts the node
+	events  []Event
+	encoded []byte // of a record that setProto stores
+	// needsFlush is set if the node must have this batch after a crash, even before a leader reports what is
+	// committed. Operators need their tokens most when there is no leader.
+	needsFlush bool
+	// needsSplit is set after a range of retained messages was deleted, which later entries must see in Pebble.
+	needsSplit bool
+	// accessChanged is set from an EventPolicy until its change is visible.
+	accessChanged bool
+}
+
+// reset empties b for the next batch, and keeps its buffers.
+func (b *batch) reset() {
+	clear(b.touched)
+	clear(b.moved)
+	clear(b.posted)
+	b.gcUpdate = gcUpdate{touched: b.touched[:0], moved: b.moved[:0], posted: b.posted[:0], removed: b.removed[:0]}
+	clear(b.events)
+	b.events, b.err, b.needsFlush, b.needsSplit = b.events[:0], nil, false, false
+}
+
+func (b *batch) set(k, v []byte) {
+	if b.err == nil {
+		b.err = b.other.Set(k, v, nil)
+	}
+}
+
+func (b *batch) del(k []byte) {
+	if b.err == nil {
+		b.err = b.other.Delete(k, nil)
+	}
+}
+
+// singleDelete deletes the key of a message or a posting. Such a key is set only once, so the write and the
+// deletion can cancel out at a flush, whereas an ordinary tombstone would pass through every level.
+func (b *batch) singleDelete(k []byte) {
+	if b.err == nil {
+		b.err = b.other.SingleDelete(k, nil)
+	}
+}
+
+func (b *batch) delPrefix(prefix []byte) {
+	if b.err == nil {
+		b.err = b.other.DeleteRange(prefix, prefixEnd(prefix), nil)
+	}
+}
+
+func (b *batch) setProto(k []byte, m proto.Message) {
+	// Deterministic, so that the stores of two nodes can be compared.
+	v, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(b.encoded[:0], m)
+	b.encoded, b.err = v, cmp.Or(b.err, err)
+	b.set(k, v)
+}
+
+func (b *batch) emit(e Event) {
+	b.events = append(b.events, e)
+	b.accessChanged = b.accessChanged || e.Kind == EventPolicy
+}
 
 // writes collects the Pebble writes of a batch of entries, to commit them atomically. Most are messages and
 // postings. Each of these kinds is written in key order, because the memtable then inserts a key beside the

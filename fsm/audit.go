@@ -21,50 +21,62 @@ const (
 	maxAuditTextBytes = 1024
 )
 
+// auditLog indexes the audit records, which are in Pebble. Each list has the oldest first.
+type auditLog struct {
+	*common
+	batch         *batch
+	changes       []auditRef // by operators
+	devices       []auditRef // the records that devices cause
+	logins        []auditRef // to the dashboard
+	frequent      frequentAudit
+	tenantChanges frequentAudit // by tenants' administrators
+	tenantUse     frequentAudit // their API publishes and denied requests
+}
+
 func auditKey(p session.Pos) []byte {
 	return binary.BigEndian.AppendUint64([]byte{keyAudit}, uint64(p))
 }
 
 // storeAuditRecord adds put to the audit log, and deletes the oldest record of a list that is full.
-func (a *applier) storeAuditRecord(at session.Pos, put *logpb.AuditPut) {
-	if a.reached < LevelIdentity {
+func (al *auditLog) storeAuditRecord(at session.Pos, put *logpb.AuditPut) {
+	if al.reached < LevelIdentity {
 		return // An older member stores no audit records, so the states would diverge.
 	}
 	b := cloneBy(put.GetBy())
-	rec := &logpb.Audit{Pos: uint64(at), Stamp: a.now, By: b, Outcome: put.GetOutcome()}
+	rec := &logpb.Audit{Pos: uint64(at), Stamp: al.now, By: b, Outcome: put.GetOutcome()}
 	for _, s := range []*string{&b.Actor, &b.Node, &b.Operation, &b.Subject, &b.Detail, &rec.Outcome} {
 		*s = auth.Shorten(*s, maxAuditTextBytes)
 	}
-	if a.storesErrorCodes() {
+	if al.storesErrorCodes() {
 		rec.Code, rec.Args = put.GetCode(), map[string]string{}
 		for name, value := range put.GetArgs() {
 			rec.Args[name] = auth.Shorten(strings.ToValidUTF8(value, "\uFFFD"), maxAuditTextBytes)
 		}
 	}
-	a.setProto(auditKey(at), rec)
-	if kept := a.indexAuditRecord(rec); kept != nil {
-		a.trimAudit(kept)
-	} else if a.frequent.count > maxAuditRecords {
-		a.del(auditKey(a.frequent.evictFromLongest()))
+	al.batch.setProto(auditKey(at), rec)
+	if kept := al.indexAuditRecord(rec); kept != nil {
+		al.trimAudit(kept)
+	} else if al.frequent.count > maxAuditRecords {
+		al.batch.del(auditKey(al.frequent.evictFromLongest()))
 	}
 	for range maxAuditTrim {
-		full := a.fullTenantAudit()
+		full := al.fullTenantAudit()
 		if full == nil {
 			break
 		}
-		a.del(auditKey(full.evictFromLongest()))
+		al.batch.del(auditKey(full.evictFromLongest()))
 	}
 }
 
 // fullTenantAudit returns the records of tenants from which one must be deleted, or nil. Below LevelV050, their changes
 // and their publishes share one limit.
-func (st *state) fullTenantAudit() *frequentAudit {
-	changes, use := &st.tenantAudit, &st.tenantUse
-	switch shared := st.reached < LevelV050; {
-	case shared && changes.count+use.count <= st.auditCapacity():
+func (al *auditLog) fullTenantAudit() *frequentAudit {
+	changes, use := &al.tenantChanges, &al.tenantUse
+	switch shared := al.reached < LevelV050; {
+	case shared && changes.count+use.count <= al.auditCapacity():
 	case shared && losesFirst(use.longest(), changes.longest()), !shared && use.count > maxAuditRecords:
 		return use
-	case shared, changes.count > st.auditCapacity():
+	case shared, changes.count > al.auditCapacity():
 		return changes
 	}
 	return nil
@@ -99,26 +111,26 @@ func (s *Store) Audit(f func(*logpb.Audit) bool) (err error) {
 // list. Each list has its own limit, so that neither the first logins of a device fleet nor dashboard logins,
 // which any viewer can repeat, displace the records of what operators did. It returns nil for a frequent record
 // and for a tenant's.
-func (st *state) indexAuditRecord(rec *logpb.Audit) *[]auditRef {
+func (al *auditLog) indexAuditRecord(rec *logpb.Audit) *[]auditRef {
 	at, by := auditRef{session.Pos(rec.Pos), rec.Stamp}, rec.By
 	if by.GetTenant() != "" { // By tenant and not by actor, because a tenant can create any number of actors.
-		lists := &st.tenantAudit
+		lists := &al.tenantChanges
 		if by.Frequent {
-			lists = &st.tenantUse
+			lists = &al.tenantUse
 		}
 		lists.add(at, [2]string{by.Tenant})
 		return nil
 	}
 	if by.GetFrequent() {
-		st.frequent.add(at, [2]string{by.Actor, by.Operation})
+		al.frequent.add(at, [2]string{by.Actor, by.Operation})
 		return nil
 	}
-	kept := &st.audit
+	kept := &al.changes
 	switch by.GetOperation() {
 	case AuditLearn, AuditEnrol:
-		kept = &st.deviceAudit
+		kept = &al.devices
 	case AuditLogin, AuditLogout:
-		kept = &st.loginAudit
+		kept = &al.logins
 	}
 	*kept = append(*kept, at)
 	return kept

@@ -33,23 +33,23 @@ func (l *Limits) parseAuditMaxAge(v string) (string, error) {
 }
 
 // auditCapacity returns the length from which a list loses its oldest record, however young that is.
-func (st *state) auditCapacity() int {
-	if st.limits.AuditMaxAge == 0 || st.level < LevelV040 {
+func (al *auditLog) auditCapacity() int {
+	if al.limits.AuditMaxAge == 0 || al.level < LevelV040 {
 		return maxAuditRecords
 	}
 	return maxAgedAuditRecords
 }
 
 // trimAudit deletes old records of a list to which one was added. It always keeps the newest maxAuditRecords.
-func (a *applier) trimAudit(list *[]auditRef) {
+func (al *auditLog) trimAudit(list *[]auditRef) {
 	for n := 0; n < maxAuditTrim && len(*list) > maxAuditRecords; n++ {
 		oldest := (*list)[0]
-		if len(*list) <= a.auditCapacity() && a.now-oldest.stamp <= a.limits.AuditMaxAge.Milliseconds() {
+		if len(*list) <= al.auditCapacity() && al.now-oldest.stamp <= al.limits.AuditMaxAge.Milliseconds() {
 			return
 		}
-		a.del(auditKey(oldest.pos))
+		al.batch.del(auditKey(oldest.pos))
 		*list = (*list)[1:]
-		if a.level < LevelV040 {
+		if al.level < LevelV040 {
 			return // An older member deletes exactly one.
 		}
 	}
@@ -64,13 +64,13 @@ func (s *Store) AuditReach() (r AuditReach) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	st := s.state
-	lists, wanted := [][]auditRef{st.audit}, cmp.Or(st.limits.AuditMaxAge, minAuditAge)
+	lists, wanted := [][]auditRef{st.audit.changes}, cmp.Or(st.limits.AuditMaxAge, minAuditAge)
 	if st.limits.AuditMaxAge != 0 {
-		lists = append(lists, st.loginAudit, st.deviceAudit)
+		lists = append(lists, st.audit.logins, st.audit.devices)
 	}
-	lists = slices.DeleteFunc(lists, func(list []auditRef) bool { return len(list) < st.auditCapacity() })
-	if st.tenantAudit.count >= st.auditCapacity() {
-		lists = append(lists, st.tenantAudit.longest())
+	lists = slices.DeleteFunc(lists, func(list []auditRef) bool { return len(list) < st.audit.auditCapacity() })
+	if st.audit.tenantChanges.count >= st.audit.auditCapacity() {
+		lists = append(lists, st.audit.tenantChanges.longest())
 	}
 	for _, list := range lists {
 		if age := time.Duration(st.now-list[0].stamp) * time.Millisecond; age < wanted {

@@ -36,7 +36,7 @@ func TestBusyPublisherDisplacesOnlyItsOwnRecords(t *testing.T) {
 	// A node that restarts must go on to evict the same records.
 	loaded, err := loadState(r.store.gen.Load().db, "a")
 	require.NoError(t, err)
-	if !reflect.DeepEqual(loaded.frequent, r.store.state.frequent) {
+	if !reflect.DeepEqual(loaded.audit.frequent, r.store.state.audit.frequent) {
 		t.Error("the lists differ after a restart")
 	}
 }
@@ -52,7 +52,7 @@ func TestTenantsPublishesDisplaceNoChanges(t *testing.T) {
 		for _, neighbour := range []string{"b", "c", "d"} {
 			record(neighbour, true)
 		}
-		if got := r.store.state.tenantAudit.count; got != wantChanges || r.store.AuditReach() != (AuditReach{}) {
+		if got := r.store.state.audit.tenantChanges.count; got != wantChanges || r.store.AuditReach() != (AuditReach{}) {
 			t.Errorf("level %d keeps %d changes, want %d; reach %v", level, got, wantChanges, r.store.AuditReach())
 		}
 		for range 3 {

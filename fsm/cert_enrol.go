@@ -21,14 +21,14 @@ import (
 func (s *Store) MayEnrol(c *logpb.Enrol, key []byte, now time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	retry, err := s.state.checkEnrolment(c, now)
+	retry, err := s.state.certs.checkEnrolment(c, now)
 	switch {
 	case err != nil || !c.Replace:
 		return err
 	case retry:
-		return s.state.checkEnrolRetry(c.Name, key)
+		return s.state.certs.checkEnrolRetry(c.Name, key)
 	}
-	return checkKeyNotRevoked(s.state.clientCerts(c.Name), key)
+	return checkKeyNotRevoked(s.state.certs.clientCerts(c.Name), key)
 }
 
 // ErrNoCode means that no device enrolment code has the given ID and secret.
@@ -36,17 +36,17 @@ var ErrNoCode = refused(fault.EnrolCodeUnknown)
 
 // checkEnrolment returns an error if c's code cannot enrol the device. retry reports that the same name and
 // key have used the code before.
-func (st *state) checkEnrolment(c *logpb.Enrol, now time.Time) (retry bool, err error) {
-	t, u := st.tokens[c.Id], st.users[c.Name]
+func (ct *certTable) checkEnrolment(c *logpb.Enrol, now time.Time) (retry bool, err error) {
+	t, u := ct.tokens.codes[c.Id], ct.objects.users[c.Name]
 	if t.GetEnrolment() == nil || subtle.ConstantTimeCompare(t.Hash, c.Hash) != 1 {
 		return false, ErrNoCode
 	}
 	retry = slices.ContainsFunc(t.KeyHashes, func(h []byte) bool { return bytes.Equal(h, c.KeyHash) })
 	enrolled := u.GetOrigin().GetSource() == auth.FromEnrolment
-	switch tenantErr := st.checkTenantEnrolment(t, c.Name); {
-	case t.ExpiresAt <= st.now:
+	switch tenantErr := ct.tenants.checkTenantEnrolment(t, c.Name); {
+	case t.ExpiresAt <= ct.now:
 		err = refused(fault.EnrolCodeExpired)
-	case retry && (!enrolled || u.Disabled || !c.Replace && st.hasRevokedCert(c.Name)):
+	case retry && (!enrolled || u.Disabled || !c.Replace && ct.hasRevokedCert(c.Name)):
 		err = refused(fault.EnrolRevoked, c.Name)
 	case retry && userOf(u).Expired(now):
 		err = refused(fault.UserExpired, c.Name)
@@ -59,9 +59,9 @@ func (st *state) checkEnrolment(c *logpb.Enrol, now time.Time) (retry bool, err 
 	case u != nil && (!c.Replace || !enrolled):
 		err = refused(fault.EnrolNameTaken, c.Name)
 	case u != nil:
-		err = st.checkReenrolment(t, u, now)
+		err = ct.checkReenrolment(t, u, now)
 	case c.Replace:
-		err = st.checkNameNotReserved(t, c.Name, now)
+		err = ct.checkNameNotReserved(t, c.Name, now)
 	}
 	if err == nil && !retry && len(t.KeyHashes) >= int(t.Uses) {
 		err = refused(fault.EnrolCodeUsed)
@@ -70,11 +70,11 @@ func (st *state) checkEnrolment(c *logpb.Enrol, now time.Time) (retry bool, err 
 }
 
 // checkReenrolment returns an error if the code must not give a new certificate to the already enrolled u.
-func (st *state) checkReenrolment(code *logpb.Token, u *logpb.User, now time.Time) error {
-	privileged := u.Hash != "" || len(u.Roles) > 0 || st.acls[tenancy.Subject(u.Tenant, auth.UserSubject(u.Name))] != nil ||
+func (ct *certTable) checkReenrolment(code *logpb.Token, u *logpb.User, now time.Time) error {
+	privileged := u.Hash != "" || len(u.Roles) > 0 || ct.objects.acls[tenancy.Subject(u.Tenant, auth.UserSubject(u.Name))] != nil ||
 		!slices.Equal(u.Origin.Roles, []string{code.Enrolment.Group})
 	switch {
-	case len(st.validCerts(u.Name, now)) > 0:
+	case len(ct.validCerts(u.Name, now)) > 0:
 		return refused(fault.EnrolNameTaken, u.Name)
 	case u.Disabled || userOf(u).Expired(now):
 		return refused(fault.UserInactive, u.Name)
@@ -87,13 +87,13 @@ func (st *state) checkReenrolment(code *logpb.Token, u *logpb.User, now time.Tim
 }
 
 // checkNameNotReserved returns an error if a device must not enrol under name, although no user has it.
-func (st *state) checkNameNotReserved(t *logpb.Token, name string, now time.Time) error {
+func (ct *certTable) checkNameNotReserved(t *logpb.Token, name string, now time.Time) error {
 	// From LevelAccess on, certificates have a key hash and removing a user revokes them. So a
 	// valid one with a hash was issued for a user that is yet to be added.
-	if slices.ContainsFunc(st.validCerts(name, now), func(c *logpb.Cert) bool { return len(c.KeyHash) > 0 }) {
+	if slices.ContainsFunc(ct.validCerts(name, now), func(c *logpb.Cert) bool { return len(c.KeyHash) > 0 }) {
 		return refused(fault.EnrolNameIssued, name)
 	}
-	if st.visible.connectors[MoveConnector] != nil && st.acls[auth.UserSubject(name)] != nil && t.Enrolment.Prefix != name {
+	if ct.visible.connectors[MoveConnector] != nil && ct.objects.acls[auth.UserSubject(name)] != nil && t.Enrolment.Prefix != name {
 		return refused(fault.EnrolMigrating, name)
 	}
 	return nil
@@ -101,42 +101,42 @@ func (st *state) checkNameNotReserved(t *logpb.Token, name string, now time.Time
 
 // checkEnrolRetry returns an error if a repeated enrolment request must get no certificate. Retries are meant
 // for a lost response, so key must be the hash of the device's current public key.
-func (st *state) checkEnrolRetry(name string, key []byte) error {
+func (ct *certTable) checkEnrolRetry(name string, key []byte) error {
 	var own *logpb.Cert
-	all := st.clientCerts(name)
+	all := ct.clientCerts(name)
 	for _, c := range all {
 		if certHasKey(c, key) {
 			own = c
 		}
 	}
 	switch {
-	case own == nil && st.hasRevokedCert(name), own != nil && st.checkRenewal(name, own.Serial, key) != nil:
+	case own == nil && ct.hasRevokedCert(name), own != nil && ct.checkRenewal(name, own.Serial, key) != nil:
 		return refused(fault.EnrolRevoked, name)
-	case own != nil && slices.ContainsFunc(all, func(c *logpb.Cert) bool { return !certHasKey(c, key) && st.isIssuedAfter(c, own) }):
+	case own != nil && slices.ContainsFunc(all, func(c *logpb.Cert) bool { return !certHasKey(c, key) && ct.isIssuedAfter(c, own) }):
 		return refused(fault.EnrolKeyOld, name)
 	}
 	return nil
 }
 
-func (st *state) hasRevokedCert(subject string) bool {
-	return slices.ContainsFunc(st.certSerials[subject], func(serial string) bool { return st.certs[serial].Revoked })
+func (ct *certTable) hasRevokedCert(subject string) bool {
+	return slices.ContainsFunc(ct.serials[subject], func(serial string) bool { return ct.bySerial[serial].Revoked })
 }
 
 // applyEnrol counts one use of an enrolment code, and creates or updates the device's user.
-func (a *applier) applyEnrol(c *logpb.Enrol) error {
-	now := toWallTime(a.wallOffsets, a.now)
-	if retry, err := a.checkEnrolment(c, now); retry || err != nil {
+func (ct *certTable) applyEnrol(c *logpb.Enrol) error {
+	now := toWallTime(ct.wallOffsets, ct.now)
+	if retry, err := ct.checkEnrolment(c, now); retry || err != nil {
 		return err
 	}
-	t, u := a.tokens[c.Id], &logpb.User{Name: c.Name}
-	a.recordTokenUse(t, c.KeyHash)
-	if old := a.users[c.Name]; old != nil {
+	t, u := ct.tokens.codes[c.Id], &logpb.User{Name: c.Name}
+	ct.tokens.recordTokenUse(t, c.KeyHash)
+	if old := ct.objects.users[c.Name]; old != nil {
 		u = proto.CloneOf(old)
 	} else if c.Replace {
-		a.revokeCerts(a.validCerts(c.Name, now)) // They belong to a user that was removed before LevelAccess.
+		ct.revokeCerts(ct.validCerts(c.Name, now)) // They belong to a user that was removed before LevelAccess.
 	}
-	u.CheckedAt, u.Tenant = a.now, t.Tenant
+	u.CheckedAt, u.Tenant = ct.now, t.Tenant
 	u.Origin = &logpb.Origin{Source: auth.FromEnrolment, Roles: []string{t.Enrolment.Group}, Lifetime: t.Enrolment.Lifetime}
-	a.storeUserAndUpdatePolicy(u)
+	ct.users.storeUserAndUpdatePolicy(u)
 	return nil
 }

@@ -12,81 +12,97 @@ import (
 	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
-func (a *applier) applyCertPut(c *logpb.CertPut) error {
+// certTable holds the records of the certificates that the cluster has signed or revoked, and enrols devices.
+type certTable struct {
+	*common
+	batch        *batch
+	bySerial     map[string]*logpb.Cert
+	serials      map[string][]string // by subject
+	revokedNames int                 // the size of visible.revocations
+
+	objects *objectRecords
+	tokens  *tokenTable
+	users   interface{ storeUserAndUpdatePolicy(u *logpb.User) }
+	tenants interface {
+		checkTenantEnrolment(code *logpb.Token, name string) error
+	}
+}
+
+func (ct *certTable) applyCertPut(c *logpb.CertPut) error {
 	if c.Presented {
-		a.recordPresentedCert(c)
+		ct.recordPresentedCert(c)
 		return nil
 	}
 	if c.Renews != "" {
 		// The signing node has checked this too, but may not have seen a revocation yet.
-		if err := a.checkRenewal(c.Subject, c.Renews, c.KeyHash); err != nil {
+		if err := ct.checkRenewal(c.Subject, c.Renews, c.KeyHash); err != nil {
 			return err
 		}
 	}
 	if c.Kind == "node" && !c.Revoked {
-		a.dropExpiredCerts(c.NotBefore)
+		ct.dropExpiredCerts(c.NotBefore)
 	}
 	rec := &logpb.Cert{
 		Serial: c.Serial, Subject: c.Subject, Kind: c.Kind,
 		NotBefore: c.NotBefore, NotAfter: c.NotAfter, Revoked: c.Revoked, KeyHash: c.KeyHash, Renews: c.Renews,
 	}
-	if old := a.certs[c.Serial]; old != nil { // The command for a revocation omits these fields.
+	if old := ct.bySerial[c.Serial]; old != nil { // The command for a revocation omits these fields.
 		rec.KeyHash, rec.Renews = old.KeyHash, old.Renews
 	}
-	a.storeCert(rec)
+	ct.storeCert(rec)
 	if c.Revoked {
-		a.emit(Event{Kind: EventPolicy})
+		ct.batch.emit(Event{Kind: EventPolicy})
 	}
 	return nil
 }
 
-func (a *applier) storeCert(rec *logpb.Cert) {
-	a.setCert(rec.Serial, rec)
-	a.setProto(namedKey(keyCert, rec.Serial), rec)
+func (ct *certTable) storeCert(rec *logpb.Cert) {
+	ct.setCert(rec.Serial, rec)
+	ct.batch.setProto(namedKey(keyCert, rec.Serial), rec)
 }
 
-func (a *applier) deleteCert(serial string) {
-	a.unindexCertSubject(serial)
-	delete(a.certs, serial)
-	a.visible.certs.Delete(serial)
-	a.del(namedKey(keyCert, serial))
+func (ct *certTable) deleteCert(serial string) {
+	ct.unindexCertSubject(serial)
+	delete(ct.bySerial, serial)
+	ct.visible.certs.Delete(serial)
+	ct.batch.del(namedKey(keyCert, serial))
 }
 
-func (st *state) setCert(serial string, rec *logpb.Cert) {
-	st.unindexCertSubject(serial)
-	st.certs[serial], st.certSerials[rec.Subject] = rec, append(st.certSerials[rec.Subject], serial)
-	st.visible.certs.Store(serial, rec)
+func (ct *certTable) setCert(serial string, rec *logpb.Cert) {
+	ct.unindexCertSubject(serial)
+	ct.bySerial[serial], ct.serials[rec.Subject] = rec, append(ct.serials[rec.Subject], serial)
+	ct.visible.certs.Store(serial, rec)
 }
 
-func (st *state) unindexCertSubject(serial string) {
-	c := st.certs[serial]
+func (ct *certTable) unindexCertSubject(serial string) {
+	c := ct.bySerial[serial]
 	if c == nil {
 		return
 	}
-	st.certSerials[c.Subject] = slices.DeleteFunc(st.certSerials[c.Subject], func(s string) bool { return s == serial })
-	if len(st.certSerials[c.Subject]) == 0 {
-		delete(st.certSerials, c.Subject)
+	ct.serials[c.Subject] = slices.DeleteFunc(ct.serials[c.Subject], func(s string) bool { return s == serial })
+	if len(ct.serials[c.Subject]) == 0 {
+		delete(ct.serials, c.Subject)
 	}
 }
 
 // revokeCertsOf revokes all client certificates of a name, expired ones too: their keys must
 // not be certified again.
-func (a *applier) revokeCertsOf(subject string) {
-	a.revokeCerts(a.clientCerts(subject))
-	a.revokeUnrecordedCerts(subject)
+func (ct *certTable) revokeCertsOf(subject string) {
+	ct.revokeCerts(ct.clientCerts(subject))
+	ct.revokeUnrecordedCerts(subject)
 }
 
-func (a *applier) revokeCerts(certs []*logpb.Cert) {
+func (ct *certTable) revokeCerts(certs []*logpb.Cert) {
 	changed := false
 	for _, c := range certs {
 		if !c.Revoked {
 			c = proto.CloneOf(c)
 			c.Revoked, changed = true, true
-			a.storeCert(c)
+			ct.storeCert(c)
 		}
 	}
 	if changed {
-		a.emit(Event{Kind: EventPolicy})
+		ct.batch.emit(Event{Kind: EventPolicy})
 	}
 }
 
@@ -94,12 +110,12 @@ func (a *applier) revokeCerts(certs []*logpb.Cert) {
 func (s *Store) CertsOf(subject string) []*logpb.Cert {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.state.clientCerts(subject)
+	return s.state.certs.clientCerts(subject)
 }
 
-func (st *state) clientCerts(subject string) (all []*logpb.Cert) {
-	for _, serial := range st.certSerials[subject] {
-		if c := st.certs[serial]; c.Kind == "client" {
+func (ct *certTable) clientCerts(subject string) (all []*logpb.Cert) {
+	for _, serial := range ct.serials[subject] {
+		if c := ct.bySerial[serial]; c.Kind == "client" {
 			all = append(all, c)
 		}
 	}
@@ -109,8 +125,8 @@ func (st *state) clientCerts(subject string) (all []*logpb.Cert) {
 	return all
 }
 
-func (st *state) validCerts(name string, at time.Time) []*logpb.Cert {
-	return slices.DeleteFunc(st.clientCerts(name), func(c *logpb.Cert) bool { return c.Revoked || c.NotAfter < at.Unix() })
+func (ct *certTable) validCerts(name string, at time.Time) []*logpb.Cert {
+	return slices.DeleteFunc(ct.clientCerts(name), func(c *logpb.Cert) bool { return c.Revoked || c.NotAfter < at.Unix() })
 }
 
 // MayRenew returns an error if the client certificate with this serial number must not be renewed for the
@@ -118,22 +134,22 @@ func (st *state) validCerts(name string, at time.Time) []*logpb.Cert {
 func (s *Store) MayRenew(subject, serial string, key []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.state.checkRenewal(subject, serial, key)
+	return s.state.certs.checkRenewal(subject, serial, key)
 }
 
 // checkRenewal refuses to renew an unknown or revoked certificate, or to certify a revoked key. It also keeps
 // a device from undoing a revocation by renewing one of its earlier certificates.
-func (st *state) checkRenewal(subject, serial string, keyHash []byte) error {
-	old := st.certs[serial]
+func (ct *certTable) checkRenewal(subject, serial string, keyHash []byte) error {
+	old := ct.bySerial[serial]
 	switch {
 	case old == nil || old.Kind != "client" || old.Subject != subject:
 		return refused(fault.CertUnrecorded, serial, subject)
 	case old.Revoked:
 		return refused(fault.CertRevoked, serial, subject)
 	}
-	all := st.clientCerts(subject)
+	all := ct.clientCerts(subject)
 	for _, c := range all {
-		if c.Revoked && (st.isIssuedAfter(c, old) || certHasKey(c, old.KeyHash)) {
+		if c.Revoked && (ct.isIssuedAfter(c, old) || certHasKey(c, old.KeyHash)) {
 			return refused(fault.CertNewerRevoked, c.Serial, subject)
 		}
 	}
@@ -142,11 +158,11 @@ func (st *state) checkRenewal(subject, serial string, keyHash []byte) error {
 
 // isIssuedAfter reports whether c is newer than old. Times are whole seconds, so within one second only the
 // chain of renewals decides. A date in the future comes from a wrong clock and is ignored.
-func (st *state) isIssuedAfter(c, old *logpb.Cert) bool {
-	if c.NotBefore > old.NotBefore && c.NotBefore <= toWallTime(st.wallOffsets, st.now).Unix() {
+func (ct *certTable) isIssuedAfter(c, old *logpb.Cert) bool {
+	if c.NotBefore > old.NotBefore && c.NotBefore <= toWallTime(ct.wallOffsets, ct.now).Unix() {
 		return true
 	}
-	for ; c != nil && c.Renews != ""; c = st.certs[c.Renews] { // Renewals have no cycles.
+	for ; c != nil && c.Renews != ""; c = ct.bySerial[c.Renews] { // Renewals have no cycles.
 		if c.Renews == old.Serial {
 			return true
 		}

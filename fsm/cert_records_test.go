@@ -19,7 +19,7 @@ func (r *tape) certify(serial, key, renews string) error {
 }
 
 func (r *tape) revokeSerial(serial string) {
-	c := r.store.state.certs[serial]
+	c := r.store.state.certs.bySerial[serial]
 	r.admin("a", &logpb.Item{Kind: &logpb.Item_CertPut{CertPut: &logpb.CertPut{
 		Serial: serial, Subject: c.Subject, Kind: c.Kind, NotBefore: c.NotBefore, NotAfter: c.NotAfter, Revoked: true,
 	}}})

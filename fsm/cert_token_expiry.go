@@ -11,42 +11,42 @@ const expiredRetention = 30 * 24 * time.Hour
 // dropExpiredCerts deletes the records of long-expired certificates, except revoked ones. It runs when a node's
 // certificate is issued, which is every few weeks in a fleet of any size. Cluster time and the signer's clock
 // (issuedAt, in Unix seconds) must agree, because a valid certificate without a record could not be revoked.
-func (a *applier) dropExpiredCerts(issuedAt int64) {
-	if a.level < LevelSelfCheck {
+func (ct *certTable) dropExpiredCerts(issuedAt int64) {
+	if ct.level < LevelSelfCheck {
 		return
 	}
-	before := min(issuedAt, a.now/1000) - int64(expiredRetention/time.Second)
-	for serial, c := range a.certs {
+	before := min(issuedAt, ct.now/1000) - int64(expiredRetention/time.Second)
+	for serial, c := range ct.bySerial {
 		if !c.Revoked && c.NotAfter < before {
-			a.deleteCert(serial)
+			ct.deleteCert(serial)
 		}
 	}
 }
 
 // dropExpiredTokens deletes long-expired join tokens and enrolment codes.
-func (a *applier) dropExpiredTokens() {
-	if a.level < LevelSelfCheck {
+func (tt *tokenTable) dropExpiredTokens() {
+	if tt.level < LevelSelfCheck {
 		return
 	}
-	for _, t := range a.tokens {
-		if t.ExpiresAt < a.now-expiredRetention.Milliseconds() {
-			a.deleteToken(t)
+	for _, t := range tt.codes {
+		if t.ExpiresAt < tt.now-expiredRetention.Milliseconds() {
+			tt.deleteToken(t)
 		}
 	}
 }
 
 // dropExpiredAPITokens deletes long-expired API tokens, or all expired ones if the table is full.
-func (a *applier) dropExpiredAPITokens() {
-	if a.level < LevelSelfCheck {
+func (tt *tokenTable) dropExpiredAPITokens() {
+	if tt.level < LevelSelfCheck {
 		return
 	}
-	before := a.now
-	if a.countAPITokens("") < maxAPITokens {
+	before := tt.now
+	if tt.countAPITokens("") < maxAPITokens {
 		before -= expiredRetention.Milliseconds()
 	}
-	for id, t := range a.apiTokens {
+	for id, t := range tt.apiTokens {
 		if t.ExpiresAt != 0 && t.ExpiresAt < before {
-			a.deleteAPIToken(id)
+			tt.deleteAPIToken(id)
 		}
 	}
 }

@@ -52,75 +52,75 @@ func (t *visibleState) isNameRevoked(name string, notBefore int64) bool {
 	return false
 }
 
-func (a *applier) applyCertRevoke(c *logpb.CertRevoke) error {
+func (ct *certTable) applyCertRevoke(c *logpb.CertRevoke) error {
 	if c.Serial == "" {
-		a.revokeCertsOf(c.Subject)
+		ct.revokeCertsOf(c.Subject)
 		return nil
 	}
-	rec := a.certs[c.Serial]
+	rec := ct.bySerial[c.Serial]
 	if rec == nil {
-		if len(a.certSerials[""]) >= maxUnknownSerials {
+		if len(ct.serials[""]) >= maxUnknownSerials {
 			return refused(fault.CertBlockLimit, maxUnknownSerials)
 		}
 		rec = &logpb.Cert{Serial: c.Serial, Kind: CertUnknown}
 	}
-	a.revokeCerts([]*logpb.Cert{rec})
+	ct.revokeCerts([]*logpb.Cert{rec})
 	return nil
 }
 
 // recordPresentedCert stores a certificate that a client presented and that has no record. Access is unchanged.
-func (a *applier) recordPresentedCert(c *logpb.CertPut) {
-	old := a.certs[c.Serial]
+func (ct *certTable) recordPresentedCert(c *logpb.CertPut) {
+	old := ct.bySerial[c.Serial]
 	if old != nil && old.Kind != CertUnknown {
 		return
 	}
 	rec := &logpb.Cert{
 		Serial: c.Serial, Subject: c.Subject, Kind: c.Kind, NotBefore: c.NotBefore, NotAfter: c.NotAfter,
-		Revoked: old != nil || a.visible.isNameRevoked(c.Subject, c.NotBefore),
+		Revoked: old != nil || ct.visible.isNameRevoked(c.Subject, c.NotBefore),
 	}
 	// A valid certificate with a key hash reserves its name (checkNameNotReserved). A device whose user was
 	// lost as well must be able to enrol again.
-	if rec.Revoked || a.users[c.Subject] != nil {
+	if rec.Revoked || ct.objects.users[c.Subject] != nil {
 		rec.KeyHash = c.KeyHash
 	}
-	a.storeCert(rec)
+	ct.storeCert(rec)
 }
 
 // revokeUnrecordedCerts revokes the certificates of a name whose records a restore or a recovery has lost.
-func (a *applier) revokeUnrecordedCerts(name string) {
-	if a.reached < LevelV040 || name == allNames {
+func (ct *certTable) revokeUnrecordedCerts(name string) {
+	if ct.reached < LevelV040 || name == allNames {
 		return
 	}
-	a.storeRevocation(name, &logpb.NameRevocation{At: toWallTime(a.wallOffsets, a.now).Unix()})
-	if a.revokedNames > maxRevokedNames {
-		a.mergeOldRevocations()
+	ct.storeRevocation(name, &logpb.NameRevocation{At: toWallTime(ct.wallOffsets, ct.now).Unix()})
+	if ct.revokedNames > maxRevokedNames {
+		ct.mergeOldRevocations()
 	}
-	a.emit(Event{Kind: EventPolicy})
+	ct.batch.emit(Event{Kind: EventPolicy})
 }
 
 // mergeOldRevocations replaces the older half of the revocations by name with one for all names. That can
 // refuse an unrecorded certificate that was not revoked, but never admits one that was.
-func (a *applier) mergeOldRevocations() {
-	older, merged := a.sortedRevocations()[:maxRevokedNames/2], &logpb.NameRevocation{Dated: true}
+func (ct *certTable) mergeOldRevocations() {
+	older, merged := ct.sortedRevocations()[:maxRevokedNames/2], &logpb.NameRevocation{Dated: true}
 	for _, r := range older {
 		merged.At, merged.Dated = max(merged.At, r.at), merged.Dated && r.dated
 	}
-	a.storeRevocation(allNames, merged) // This comes first, because handshakes read without a lock.
+	ct.storeRevocation(allNames, merged) // This comes first, because handshakes read without a lock.
 	for _, r := range older {
 		if r.name != allNames {
-			a.visible.revocations.Delete(r.name)
-			a.revokedNames--
-			a.del(namedKey(keyRevocation, r.name))
+			ct.visible.revocations.Delete(r.name)
+			ct.revokedNames--
+			ct.batch.del(namedKey(keyRevocation, r.name))
 		}
 	}
 }
 
 // limitRevocationsByTime makes each revocation by name cover only the certificates issued until its time. It
 // runs when records were lost, because later certificates may be among those and must continue to work.
-func (a *applier) limitRevocationsByTime() {
-	for _, r := range a.sortedRevocations() {
+func (ct *certTable) limitRevocationsByTime() {
+	for _, r := range ct.sortedRevocations() {
 		if !r.dated {
-			a.storeRevocation(r.name, &logpb.NameRevocation{At: r.at, Dated: true})
+			ct.storeRevocation(r.name, &logpb.NameRevocation{At: r.at, Dated: true})
 		}
 	}
 }
@@ -133,8 +133,8 @@ type revokedName struct {
 }
 
 // sortedRevocations returns the revocations by name: the one for allNames, then the others, oldest first.
-func (st *state) sortedRevocations() (all []revokedName) {
-	for name, v := range st.visible.revocations.Range {
+func (ct *certTable) sortedRevocations() (all []revokedName) {
+	for name, v := range ct.visible.revocations.Range {
 		r := v.(*logpb.NameRevocation)
 		all = append(all, revokedName{name.(string), r.At, r.Dated})
 	}
@@ -147,13 +147,13 @@ func (st *state) sortedRevocations() (all []revokedName) {
 	return all
 }
 
-func (a *applier) storeRevocation(name string, r *logpb.NameRevocation) {
-	a.setRevocation(name, r)
-	a.setProto(namedKey(keyRevocation, name), r)
+func (ct *certTable) storeRevocation(name string, r *logpb.NameRevocation) {
+	ct.setRevocation(name, r)
+	ct.batch.setProto(namedKey(keyRevocation, name), r)
 }
 
-func (st *state) setRevocation(name string, r *logpb.NameRevocation) {
-	if _, replaced := st.visible.revocations.Swap(name, r); !replaced {
-		st.revokedNames++
+func (ct *certTable) setRevocation(name string, r *logpb.NameRevocation) {
+	if _, replaced := ct.visible.revocations.Swap(name, r); !replaced {
+		ct.revokedNames++
 	}
 }

@@ -154,8 +154,8 @@ func TestRevocationsAreBounded(t *testing.T) {
 	r.mustApply(resumeItem(restoreTime))
 	r.stamp += 10_000
 	revoke(maxRevokedNames, maxRevokedNames+1)
-	if n := len(recordsOf(t, r.store, keyRevocation)); n != maxRevokedNames/2+2 || n != r.store.state.revokedNames {
-		t.Errorf("%d revocations are stored and %d counted", n, r.store.state.revokedNames)
+	if n := len(recordsOf(t, r.store, keyRevocation)); n != maxRevokedNames/2+2 || n != r.store.state.certs.revokedNames {
+		t.Errorf("%d revocations are stored and %d counted", n, r.store.state.certs.revokedNames)
 	}
 	for i := range maxRevokedNames + 1 {
 		if !r.store.NameRevoked(fmt.Sprint(i), before) {

@@ -23,6 +23,38 @@ const (
 	MaxConnectors = 200
 )
 
+// connectorTable holds the connectors with their ledgers and Sparkplug births.
+type connectorTable struct {
+	*common
+	batch        *batch
+	byName       map[string]*logpb.Connector // never changed in place
+	births       map[string]*birthIndex      // by connector
+	dirtyLedgers []*ledger                   // those that the current Pebble batch has changed
+	routed       []routeTarget               // of the current message
+
+	sessions map[string]*sess
+	owners   interface{ disown(o Object) }
+	clients  interface {
+		setUpConnectorSession(client string, subs []*logpb.Subscription, at session.Pos)
+		disconnectConnector(s *sess, at session.Pos)
+		notifySessionLost(s *sess, why EndReason)
+		putSession(s *sess)
+		endSession(s *sess)
+	}
+	subs interface {
+		addSubscriptions(s *sess, subs []*logpb.Subscription, r *Result)
+		attachSub(s *sess, n *sub)
+		putSubscription(s *sess, n *sub)
+	}
+	queues interface {
+		applyAdminPublish(tenant string, c *logpb.AdminPublish, at session.Pos) (matched bool)
+		importedMessage(d *logpb.Deposit) *session.Message
+		enqueue(p session.Pos, m *session.Message, filters []*filter)
+		acknowledgeUpTo(s *sess, to session.Pos)
+		dropQueuedQoS0(s *sess)
+	}
+}
+
 // ConnectorClient returns the client ID of the session that queues a connector's messages. The session has a
 // filter of the same text, which no topic matches. QoS 0 messages are posted to that filter, so that they
 // take no space in the queues of other sessions.
@@ -50,9 +82,9 @@ func (t *visibleState) connectorForClient(client string) (c *logpb.Connector, is
 }
 
 // setConnector sets a connector in memory, or removes it if rec is nil, and rebuilds the QoS 0 trie.
-func (st *state) setConnector(name string, rec *logpb.Connector) {
+func (ct *connectorTable) setConnector(name string, rec *logpb.Connector) {
 	all := map[string]*logpb.Connector{}
-	maps.Copy(all, st.visible.connectors)
+	maps.Copy(all, ct.byName)
 	if all[name] = rec; rec == nil {
 		delete(all, name)
 	}
@@ -65,52 +97,53 @@ func (st *state) setConnector(name string, rec *logpb.Connector) {
 			}
 		}
 	})
-	st.updateVisible(func(t *visibleState) {
+	ct.byName = all
+	ct.updateVisible(func(t *visibleState) {
 		if t.connectors, t.connectorQoS0 = all, qos0.Load(); t.connectorQoS0.Len() == 0 {
 			t.connectorQoS0 = nil
 		}
 	})
 }
 
-func (a *applier) putConnector(rec *logpb.Connector) {
-	a.setConnector(rec.Put.Name, rec)
-	a.setProto(namedKey(keyConnector, rec.Put.Name), rec)
+func (ct *connectorTable) putConnector(rec *logpb.Connector) {
+	ct.setConnector(rec.Put.Name, rec)
+	ct.batch.setProto(namedKey(keyConnector, rec.Put.Name), rec)
 }
 
-func (a *applier) applyConnectorPut(c *logpb.ConnectorPut, at session.Pos) error {
+func (ct *connectorTable) applyConnectorPut(c *logpb.ConnectorPut, at session.Pos) error {
 	c, since := splitBackfill(c)
-	old, client := a.visible.connectors[c.Name], ConnectorClient(c.Name)
+	old, client := ct.byName[c.Name], ConnectorClient(c.Name)
 	switch {
 	case old != nil && proto.Equal(old.Put, c):
 		return nil
 	case old == nil:
-		if err := a.checkNewConnector(c.Name, len(a.visible.connectors)); err != nil {
+		if err := ct.checkNewConnector(c.Name, len(ct.byName)); err != nil {
 			return err
 		}
 	}
-	rec := &logpb.Connector{Put: c, Version: uint64(at), Stamp: a.now, Paused: old.GetPaused(), Formers: a.previousSpecs(old, c, at)}
-	rec.Backfill = a.backfillAfterPut(old, since, at)
+	rec := &logpb.Connector{Put: c, Version: uint64(at), Stamp: ct.now, Paused: old.GetPaused(), Formers: ct.previousSpecs(old, c, at)}
+	rec.Backfill = ct.backfillAfterPut(old, since, at)
 	if was := old.GetRemote(); was != nil {
 		rec.Remote = &logpb.Remote{Filters: was.Filters, Restore: was.Restore} // the target may be another cluster now
 		if slices.EqualFunc(old.Put.Subscriptions, c.Subscriptions, func(a, b *logpb.Subscription) bool { return proto.Equal(a, b) }) {
 			rec.Remote.RetainedUpTo = was.RetainedUpTo
 		}
 	}
-	a.putConnector(rec)
-	a.invalidateBirths(c.Name, c, at)
-	a.setUpConnectorSession(client, append(slices.Clone(c.Subscriptions), a.connectorQueueSubs(client)...), at)
-	a.setUpConnectorSession(RefusedClient(c.Name), []*logpb.Subscription{{Filter: RefusedTopic(c.Name) + "/#", Qos: 1, RetainHandling: 2}}, at)
-	a.ensureLedger(c.Name)
-	a.updateRoutes(a.sessions[client])
+	ct.putConnector(rec)
+	ct.invalidateBirths(c.Name, c, at)
+	ct.clients.setUpConnectorSession(client, append(slices.Clone(c.Subscriptions), ct.connectorQueueSubs(client)...), at)
+	ct.clients.setUpConnectorSession(RefusedClient(c.Name), []*logpb.Subscription{{Filter: RefusedTopic(c.Name) + "/#", Qos: 1, RetainHandling: 2}}, at)
+	ct.ensureLedger(c.Name)
+	ct.updateRoutes(ct.sessions[client])
 	return nil
 }
 
 // checkNewConnector refuses a new connector if there are too many, or if a session has one of its client IDs.
-func (a *applier) checkNewConnector(name string, existing int) error {
+func (ct *connectorTable) checkNewConnector(name string, existing int) error {
 	switch client := ConnectorClient(name); {
 	case existing >= MaxConnectors:
 		return refused(fault.ConnectorLimit, MaxConnectors)
-	case a.sessions[client] != nil || a.sessions[RefusedClient(name)] != nil:
+	case ct.sessions[client] != nil || ct.sessions[RefusedClient(name)] != nil:
 		return refused(fault.ConnectorIDTaken, client, RefusedClient(name))
 	}
 	return nil
@@ -120,8 +153,8 @@ const maxPreviousSpecs = 8
 
 // previousSpecs returns the earlier versions of a connector's definition that its queued messages may still
 // need, because a bridge maps a topic by the rule that matched it.
-func (a *applier) previousSpecs(old *logpb.Connector, c *logpb.ConnectorPut, at session.Pos) []*logpb.FormerSpec {
-	s := a.sessions[ConnectorClient(c.Name)]
+func (ct *connectorTable) previousSpecs(old *logpb.Connector, c *logpb.ConnectorPut, at session.Pos) []*logpb.FormerSpec {
+	s := ct.sessions[ConnectorClient(c.Name)]
 	if old == nil || s.ledger == nil || !s.hasBacklog() {
 		return nil
 	}
@@ -166,47 +199,47 @@ func (a *applier) setUpConnectorSession(client string, subs []*logpb.Subscriptio
 	a.putSession(s)
 }
 
-func (a *applier) applyConnectorRemove(c *logpb.ConnectorRemove) error {
-	if a.visible.connectors[c.Name] == nil {
+func (ct *connectorTable) applyConnectorRemove(c *logpb.ConnectorRemove) error {
+	if ct.byName[c.Name] == nil {
 		return refused(fault.ConnectorNotFound, c.Name)
 	}
-	a.deleteLedger(c.Name)
+	ct.deleteLedger(c.Name)
 	for _, client := range []string{ConnectorClient(c.Name), RefusedClient(c.Name)} {
-		if s := a.sessions[client]; s != nil {
-			a.notifySessionLost(s, EndByOperator)
-			a.endSession(s)
+		if s := ct.sessions[client]; s != nil {
+			ct.clients.notifySessionLost(s, EndByOperator)
+			ct.clients.endSession(s)
 		}
 	}
-	a.invalidateBirths(c.Name, nil, 0)
-	a.setConnector(c.Name, nil)
-	a.del(namedKey(keyConnector, c.Name))
-	a.disown(Object{KindConnector, c.Name})
+	ct.invalidateBirths(c.Name, nil, 0)
+	ct.setConnector(c.Name, nil)
+	ct.batch.del(namedKey(keyConnector, c.Name))
+	ct.owners.disown(Object{KindConnector, c.Name})
 	return nil
 }
 
 // applyConnectorNote applies an update that leaves a connector's version unchanged: a refused message, a
 // settlement or retries, or else its paused flag, re-encrypted secrets or remote state.
-func (a *applier) applyConnectorNote(c *logpb.ConnectorNote, r *Result) error {
-	rec := a.visible.connectors[c.Name]
+func (ct *connectorTable) applyConnectorNote(c *logpb.ConnectorNote, r *Result) error {
+	rec := ct.byName[c.Name]
 	if rec == nil || rec.Version != c.Version {
 		return refused(fault.ConnectorChanged, c.Name)
 	}
-	switch s := a.sessions[ConnectorClient(c.Name)]; {
+	switch s := ct.sessions[ConnectorClient(c.Name)]; {
 	case c.Refused != nil:
 		// A sink works in Raft log order, so it has also finished all earlier messages.
 		if at := session.Pos(c.RefusedAt); at == 0 || at > s.cursorPos() {
-			a.countRejected(s, at)
-			a.acknowledgeUpTo(s, at)
-			a.applyAdminPublish("", c.Refused, r)
+			ct.countRejected(s, at)
+			ct.queues.acknowledgeUpTo(s, at)
+			r.Matched = ct.queues.applyAdminPublish("", c.Refused, r.Pos)
 		}
 		return nil
 	case c.Settlement == nil && len(c.Retries) == 0:
 	case s.ledger == nil:
 		return refused(fault.ConnectorUncounted, c.Name)
 	case c.Settlement != nil:
-		return a.applySettlement(s, c.Settlement, r.Pos)
+		return ct.applySettlement(s, c.Settlement, r.Pos)
 	default:
-		a.retryRefused(s.ledger, c.Retries)
+		ct.retryRefused(s.ledger, c.Retries)
 		return nil
 	}
 	rec = proto.CloneOf(rec)
@@ -219,14 +252,14 @@ func (a *applier) applyConnectorNote(c *logpb.ConnectorNote, r *Result) error {
 	if c.Remote != nil {
 		rec.Remote = c.Remote
 	}
-	a.putConnector(rec)
+	ct.putConnector(rec)
 	return nil
 }
 
 // checkConnectorClaim keeps clients from acquiring a connector's sessions. It refuses a node if the session
 // is in use, or the connector is paused or has another version. So at most one node runs a connector.
-func (a *applier) checkConnectorClaim(c *logpb.Claim, s *sess) error {
-	rec, isQueue := a.visible.connectorForClient(c.Client)
+func (ct *connectorTable) checkConnectorClaim(c *logpb.Claim, s *sess) error {
+	rec, isQueue := ct.visible.connectorForClient(c.Client)
 	switch {
 	case c.Connector == 0 && rec == nil:
 		return nil
@@ -239,15 +272,15 @@ func (a *applier) checkConnectorClaim(c *logpb.Claim, s *sess) error {
 }
 
 // addQoS0Connectors appends to targets and picks the connectors that queue the QoS 0 message m, each once.
-func (a *applier) addQoS0Connectors(m *session.Message, targets []*filter, picks []Pick) ([]*filter, []Pick) {
+func (ct *connectorTable) addQoS0Connectors(m *session.Message, targets []*filter, picks []Pick) ([]*filter, []Pick) {
 	var found [4][]string
-	for _, clients := range a.visible.connectorQoS0.Match(found[:0], m.Topic) {
+	for _, clients := range ct.visible.connectorQoS0.Match(found[:0], m.Topic) {
 		for _, client := range clients {
-			s := a.sessions[client]
+			s := ct.sessions[client]
 			if n := s.findSub(client); !slices.Contains(targets, n.filter) {
 				targets = append(targets, n.filter)
 				if s.ledger != nil {
-					a.editLedger(s.ledger).Queued++
+					ct.editLedger(s.ledger).Queued++
 				}
 				picks = append(picks, Pick{Client: client, Node: s.rec.Owner, Subscription: n.Subscription})
 			}
@@ -258,9 +291,9 @@ func (a *applier) addQoS0Connectors(m *session.Message, targets []*filter, picks
 
 // isBridgeEcho reports whether the only subscriber of f is the bridge that published the message. That bridge
 // would only skip the message, and count it as backlog until then.
-func (a *applier) isBridgeEcho(f *filter, publisher string) bool {
-	_, isQueue := a.visible.connectorForClient(publisher)
-	return isQueue && len(f.subs) == 1 && f.subs[a.sessions[publisher]] != nil
+func (ct *connectorTable) isBridgeEcho(f *filter, publisher string) bool {
+	_, isQueue := ct.visible.connectorForClient(publisher)
+	return isQueue && len(f.subs) == 1 && f.subs[ct.sessions[publisher]] != nil
 }
 
 // splitBackfill separates the start time from a put. A time such as "7d ago" differs each time that a file is
@@ -277,10 +310,10 @@ func splitBackfill(c *logpb.ConnectorPut) (put *logpb.ConnectorPut, since *int64
 // backfillAfterPut returns the backfill of a connector that replaces old (nil if new). A sink created with
 // since first delivers the recorded messages up to its creation, and then its queue, which begins there. A
 // later put without since cancels that.
-func (a *applier) backfillAfterPut(old *logpb.Connector, since *int64, at session.Pos) *logpb.Backfill {
+func (ct *connectorTable) backfillAfterPut(old *logpb.Connector, since *int64, at session.Pos) *logpb.Backfill {
 	was := old.GetBackfill()
 	switch {
-	case old == nil && since != nil && a.reached >= LevelHistory:
+	case old == nil && since != nil && ct.reached >= LevelHistory:
 		return &logpb.Backfill{Since: *since, Until: uint64(at)}
 	case was != nil && !was.Done && since == nil:
 		was = proto.CloneOf(was)
@@ -290,8 +323,8 @@ func (a *applier) backfillAfterPut(old *logpb.Connector, since *int64, at sessio
 }
 
 // advanceBackfill adds the progress in one settlement to a connector's backfill, its delivery of history.
-func (a *applier) advanceBackfill(name string, by *logpb.Backfill) {
-	rec := a.visible.connectors[name]
+func (ct *connectorTable) advanceBackfill(name string, by *logpb.Backfill) {
+	rec := ct.byName[name]
 	if was := rec.GetBackfill(); by == nil || was == nil || was.Done || by.After <= was.After && !by.Done {
 		return
 	}
@@ -300,5 +333,5 @@ func (a *applier) advanceBackfill(name string, by *logpb.Backfill) {
 	b.After, b.Time, b.Done = max(b.After, by.After), max(b.Time, by.Time), by.Done
 	b.Messages += by.Messages
 	b.Gaps += by.Gaps
-	a.putConnector(rec)
+	ct.putConnector(rec)
 }

@@ -57,20 +57,20 @@ func parseBirthKey(k string) (connector, topic string, at session.Pos, ok bool) 
 	return connector, topic, session.Pos(binary.BigEndian.Uint64([]byte(pos))), true
 }
 
-func (st *state) loadBirth(k string, size int) {
+func (ct *connectorTable) loadBirth(k string, size int) {
 	if connector, topic, at, ok := parseBirthKey(k); ok {
-		st.ensureBirthIndex(connector).add(topic, birthEntry{at, size})
+		ct.ensureBirthIndex(connector).add(topic, birthEntry{at, size})
 	}
 }
 
-func (st *state) ensureBirthIndex(connector string) *birthIndex {
-	if st.births == nil {
-		st.births = map[string]*birthIndex{}
+func (ct *connectorTable) ensureBirthIndex(connector string) *birthIndex {
+	if ct.births == nil {
+		ct.births = map[string]*birthIndex{}
 	}
-	if st.births[connector] == nil {
-		st.births[connector] = &birthIndex{topics: map[string][]birthEntry{}}
+	if ct.births[connector] == nil {
+		ct.births[connector] = &birthIndex{topics: map[string][]birthEntry{}}
 	}
-	return st.births[connector]
+	return ct.births[connector]
 }
 
 func (b *birthIndex) add(topic string, one birthEntry) {
@@ -95,32 +95,32 @@ func wantsBirth(put *logpb.ConnectorPut, topic string) bool {
 	})
 }
 
-func (a *applier) storeIfBirth(at session.Pos, m *session.Message) {
-	if len(a.visible.connectors) == 0 {
+func (ct *connectorTable) storeIfBirth(at session.Pos, m *session.Message) {
+	if len(ct.byName) == 0 {
 		return
 	}
 	prefix, rest, _ := topics.CutSparkplug(m.Topic)
-	if !isBirthTopic(rest) || prefix != "" && (a.reached < LevelV050 || len(m.Topic) > maxBirthTopicLen) {
+	if !isBirthTopic(rest) || prefix != "" && (ct.reached < LevelV050 || len(m.Topic) > maxBirthTopicLen) {
 		return
 	}
-	for name, c := range a.visible.connectors {
+	for name, c := range ct.byName {
 		if wantsBirth(c.Put, m.Topic) {
-			a.storeBirth(name, m.Topic, at, m.Payload)
+			ct.storeBirth(name, m.Topic, at, m.Payload)
 		}
 	}
 }
 
 // storeBirth stores a Sparkplug birth, and deletes old ones of the topic that no queued message needs. With
 // an empty payload, or beyond maxBirthBytes, it marks the metrics as unknown instead.
-func (a *applier) storeBirth(connector, topic string, at session.Pos, payload []byte) {
-	b, done := a.ensureBirthIndex(connector), a.sessions[ConnectorClient(connector)].cursorPos()
+func (ct *connectorTable) storeBirth(connector, topic string, at session.Pos, payload []byte) {
+	b, done := ct.ensureBirthIndex(connector), ct.sessions[ConnectorClient(connector)].cursorPos()
 	list, spare := b.topics[topic], spareBirths
 	if b.bytes > maxBirthBytes/4 {
 		spare = 1
 	}
 	// Only the oldest are deleted, so a look-up finds the right birth or none.
 	for len(list) > spare && list[1].at <= done {
-		a.del(birthKey(connector, topic, list[0].at))
+		ct.batch.del(birthKey(connector, topic, list[0].at))
 		b.bytes -= list[0].size + birthOverhead
 		list = list[1:]
 		b.topics[topic] = list
@@ -130,26 +130,26 @@ func (a *applier) storeBirth(connector, topic string, at session.Pos, payload []
 	}
 	if len(payload) > 0 || len(list) > 0 && list[len(list)-1].size > 0 {
 		b.add(strings.Clone(topic), birthEntry{at, len(payload)})
-		a.set(birthKey(connector, topic, at), payload)
+		ct.batch.set(birthKey(connector, topic, at), payload)
 	}
 }
 
 // invalidateBirths marks the Sparkplug metrics as unknown for the topics that put no longer covers, because
 // the connector will miss their later births. A nil put deletes all births of the connector.
-func (a *applier) invalidateBirths(connector string, put *logpb.ConnectorPut, at session.Pos) {
-	b := a.births[connector]
+func (ct *connectorTable) invalidateBirths(connector string, put *logpb.ConnectorPut, at session.Pos) {
+	b := ct.births[connector]
 	if b == nil {
 		return
 	}
 	if put == nil {
-		a.delPrefix(clientPrefix(keyBirth, connector))
-		delete(a.births, connector)
+		ct.batch.delPrefix(clientPrefix(keyBirth, connector))
+		delete(ct.births, connector)
 		return
 	}
 	// The order matters, because each step changes the space that is left for the next.
 	for _, topic := range sortedKeys(b.topics) {
 		if !wantsBirth(put, topic) {
-			a.storeBirth(connector, topic, at, nil)
+			ct.storeBirth(connector, topic, at, nil)
 		}
 	}
 }

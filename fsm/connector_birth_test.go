@@ -53,7 +53,7 @@ func TestBirthsAreFoundByPosition(t *testing.T) {
 	}
 
 	restarted, err := loadState(r.store.gen.Load().db, "a")
-	if err != nil || restarted.births["spb"].bytes != r.store.state.births["spb"].bytes {
+	if err != nil || restarted.connectors.births["spb"].bytes != r.store.state.connectors.births["spb"].bytes {
 		t.Errorf("a restart counts the births differently: %v", err)
 	}
 

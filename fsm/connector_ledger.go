@@ -21,55 +21,55 @@ type ledger struct {
 	dirty          bool
 }
 
-func (st *state) attachLedger(name string, rec *logpb.Ledger) {
-	l := &ledger{Ledger: rec, name: name, queue: st.sessions[ConnectorClient(name)], refused: st.sessions[RefusedClient(name)]}
+func (ct *connectorTable) attachLedger(name string, rec *logpb.Ledger) {
+	l := &ledger{Ledger: rec, name: name, queue: ct.sessions[ConnectorClient(name)], refused: ct.sessions[RefusedClient(name)]}
 	if l.queue != nil && l.refused != nil {
 		l.queue.ledger, l.refused.ledger = l, l
 	}
 }
 
 // ensureLedger starts the message counters of a connector that has none, from LevelQueues on.
-func (a *applier) ensureLedger(name string) {
-	s := a.sessions[ConnectorClient(name)]
-	if a.reached < LevelQueues || s.ledger != nil {
+func (ct *connectorTable) ensureLedger(name string) {
+	s := ct.sessions[ConnectorClient(name)]
+	if ct.reached < LevelQueues || s.ledger != nil {
 		return
 	}
-	rec := &logpb.Ledger{From: uint64(session.At(a.index, a.posOffset) - 1), Stamp: a.now}
+	rec := &logpb.Ledger{From: uint64(session.At(ct.index, ct.posOffset) - 1), Stamp: ct.now}
 	for _, n := range s.subList() {
 		if !s.isQueueSub(n) && s.hasBacklogOn(n) {
 			rec.Legacy = max(rec.Legacy, n.filter.lastPos.Load())
 		}
 	}
-	a.attachLedger(name, rec)
+	ct.attachLedger(name, rec)
 	for _, o := range []*sess{s, s.ledger.refused} {
-		a.dropQueuedQoS0(o) // the setting queue.qos0 would queue messages that the ledger does not count
-		a.putSession(o)
+		ct.queues.dropQueuedQoS0(o) // the setting queue.qos0 would queue messages that the ledger does not count
+		ct.clients.putSession(o)
 	}
-	a.editLedger(s.ledger)
-	a.updateRoutes(s)
+	ct.editLedger(s.ledger)
+	ct.updateRoutes(s)
 }
 
-func (a *applier) deleteLedger(name string) {
-	if s := a.sessions[ConnectorClient(name)]; s != nil && s.ledger != nil {
-		a.dirtyLedgers = slices.DeleteFunc(a.dirtyLedgers, func(l *ledger) bool { return l == s.ledger })
-		a.del(namedKey(keyLedger, name))
+func (ct *connectorTable) deleteLedger(name string) {
+	if s := ct.sessions[ConnectorClient(name)]; s != nil && s.ledger != nil {
+		ct.dirtyLedgers = slices.DeleteFunc(ct.dirtyLedgers, func(l *ledger) bool { return l == s.ledger })
+		ct.batch.del(namedKey(keyLedger, name))
 	}
 }
 
 // editLedger marks l to be stored at the end of the batch, and returns it.
-func (a *applier) editLedger(l *ledger) *ledger {
+func (ct *connectorTable) editLedger(l *ledger) *ledger {
 	if !l.dirty {
-		l.dirty, a.dirtyLedgers = true, append(a.dirtyLedgers, l)
+		l.dirty, ct.dirtyLedgers = true, append(ct.dirtyLedgers, l)
 	}
 	return l
 }
 
-func (a *applier) storeDirtyLedgers() {
-	for _, l := range a.dirtyLedgers {
+func (ct *connectorTable) storeDirtyLedgers() {
+	for _, l := range ct.dirtyLedgers {
 		l.dirty = false
-		a.setProto(namedKey(keyLedger, l.name), l.Ledger)
+		ct.batch.setProto(namedKey(keyLedger, l.name), l.Ledger)
 	}
-	a.dirtyLedgers = a.dirtyLedgers[:0]
+	ct.dirtyLedgers = ct.dirtyLedgers[:0]
 }
 
 // countUndelivered counts the message at a position as undelivered, unless it predates the ledger.
@@ -79,17 +79,17 @@ func (l *ledger) countUndelivered(at uint64) {
 	}
 }
 
-func (a *applier) countRejected(s *sess, at session.Pos) {
+func (ct *connectorTable) countRejected(s *sess, at session.Pos) {
 	if s.ledger != nil {
-		a.editLedger(s.ledger).countUndelivered(uint64(at))
+		ct.editLedger(s.ledger).countUndelivered(uint64(at))
 	}
 }
 
 // countExpired adds to a connector's ledger the expired messages that the cursor passes on its way to upTo.
-func (a *applier) countExpired(s *sess, expired []uint64, upTo session.Pos) {
+func (ct *connectorTable) countExpired(s *sess, expired []uint64, upTo session.Pos) {
 	for _, at := range expired {
 		if l := s.ledger; l != nil && session.Pos(at) > s.cursorPos() && session.Pos(at) <= upTo && !slices.Contains(l.Aside, at) {
-			a.editLedger(l).Expired++
+			ct.editLedger(l).Expired++
 			l.countUndelivered(at)
 		}
 	}
@@ -97,14 +97,14 @@ func (a *applier) countExpired(s *sess, expired []uint64, upTo session.Pos) {
 
 // countTrimmed adds to a connector's ledger the messages that a trim up to a position drops from s. Their
 // postings lie beyond the cursor, so every node still has them.
-func (a *applier) countTrimmed(s *sess, to session.Pos, reason uint32) {
+func (ct *connectorTable) countTrimmed(s *sess, to session.Pos, reason uint32) {
 	l, byAge := s.ledger, reason == TrimAge
-	counted, legacy, err := s.countQueuedBetween(a.db, l.Ledger, s.cursorPos(), to)
-	if a.err = cmp.Or(a.err, err); counted+legacy == 0 {
+	counted, legacy, err := s.countQueuedBetween(ct.batch.db, l.Ledger, s.cursorPos(), to)
+	if ct.batch.err = cmp.Or(ct.batch.err, err); counted+legacy == 0 {
 		return
 	}
-	if a.editLedger(l); reason != 0 && !byAge {
-		l.DroppedAt = a.now
+	if ct.editLedger(l); reason != 0 && !byAge {
+		l.DroppedAt = ct.now
 	}
 	if s == l.queue {
 		for _, at := range l.Aside {
@@ -113,7 +113,7 @@ func (a *applier) countTrimmed(s *sess, to session.Pos, reason uint32) {
 			}
 		}
 		l.Undelivered += counted
-		l.Trimmed, l.TrimmedAt, l.TrimmedOld = uint64(to), a.now, byAge
+		l.Trimmed, l.TrimmedAt, l.TrimmedOld = uint64(to), ct.now, byAge
 	}
 	*l.lossCounter(byAge) += counted + legacy
 }
@@ -139,13 +139,13 @@ func (l *ledger) undoTrimLoss(at uint64) bool {
 
 // applySettlement counts the messages that a connector, or an operator, reports as delivered, filtered,
 // rejected or expired, and advances the cursor. It returns ErrStale for a report from an old connection.
-func (a *applier) applySettlement(s *sess, c *logpb.Settlement, pos session.Pos) error {
+func (ct *connectorTable) applySettlement(s *sess, c *logpb.Settlement, pos session.Pos) error {
 	if c.Epoch == 0 {
-		a.disconnectConnector(s, pos)
+		ct.clients.disconnectConnector(s, pos)
 	} else if s.rec.Epoch != c.Epoch || s.owner.Load() == nil {
 		return ErrStale
 	}
-	l := a.editLedger(s.ledger)
+	l := ct.editLedger(s.ledger)
 	l.Aside = slices.DeleteFunc(l.Aside, func(at uint64) bool { return session.Pos(at) <= s.cursorPos() })
 	// A connection reports each message once, so only a Trim can have passed it before.
 	accept := func(at uint64) bool { return session.Pos(at) > s.cursorPos() || c.Epoch != 0 && l.undoTrimLoss(at) }
@@ -159,21 +159,21 @@ func (a *applier) applySettlement(s *sess, c *logpb.Settlement, pos session.Pos)
 	}
 	for _, r := range c.Rejected {
 		if r.At == 0 || !slices.Contains(l.Aside, r.At) && accept(r.At) {
-			a.rejectMessage(l, r, c.UpTo)
+			ct.rejectMessage(l, r, c.UpTo)
 		}
 	}
-	a.advanceBackfill(l.name, c.Backfill)
-	a.countExpired(s, c.Expired, session.Pos(c.UpTo))
-	a.acknowledgeUpTo(s, session.Pos(c.UpTo))
+	ct.advanceBackfill(l.name, c.Backfill)
+	ct.countExpired(s, c.Expired, session.Pos(c.UpTo))
+	ct.queues.acknowledgeUpTo(s, session.Pos(c.UpTo))
 	if left := s.inflightAfterCursor(s.rec.Inflight); len(left) < len(s.rec.Inflight) {
 		s.rec.Inflight = left
-		a.putSession(s)
+		ct.clients.putSession(s)
 	}
 	return nil
 }
 
 // rejectMessage counts a message that a connector cannot deliver, and publishes it as refused or drops it.
-func (a *applier) rejectMessage(l *ledger, r *logpb.Rejection, upTo uint64) {
+func (ct *connectorTable) rejectMessage(l *ledger, r *logpb.Rejection, upTo uint64) {
 	if l.countUndelivered(r.At); r.At > upTo {
 		l.Aside = append(l.Aside, r.At) // a bridge: its cursor follows later
 	}
@@ -181,25 +181,25 @@ func (a *applier) rejectMessage(l *ledger, r *logpb.Rejection, upTo uint64) {
 		l.Dropped++
 		return
 	}
-	a.applyAdminPublish("", r.Refused, &Result{Pos: a.takePos()})
+	ct.queues.applyAdminPublish("", r.Refused, ct.takePos())
 }
 
 // retryRefused moves refused messages to the end of the connector's queue, or of the refused queue if Stays
 // is set. Other subscribers do not get them again.
-func (a *applier) retryRefused(l *ledger, all []*logpb.Retry) {
+func (ct *connectorTable) retryRefused(l *ledger, all []*logpb.Retry) {
 	for _, r := range all {
 		if session.Pos(r.At) <= l.refused.cursorPos() || r.Message == nil {
 			continue
 		}
-		a.acknowledgeUpTo(l.refused, session.Pos(r.At))
-		p, m := a.takePos(), a.importedMessage(r.Message)
+		ct.queues.acknowledgeUpTo(l.refused, session.Pos(r.At))
+		p, m := ct.takePos(), ct.queues.importedMessage(r.Message)
 		if r.Stays {
-			a.enqueue(p, m, []*filter{l.refused.subList()[0].filter})
+			ct.queues.enqueue(p, m, []*filter{l.refused.subList()[0].filter})
 			continue
 		}
-		a.enqueue(p, m, []*filter{a.selectConnectorQueue(routeTarget{l.queue, m.QoS})})
-		if l.queue.rec.Owner == a.node {
-			a.emit(Event{Kind: EventAssigned, Client: l.queue.client, Pos: p})
+		ct.queues.enqueue(p, m, []*filter{ct.selectConnectorQueue(routeTarget{l.queue, m.QoS})})
+		if l.queue.rec.Owner == ct.node {
+			ct.batch.emit(Event{Kind: EventAssigned, Client: l.queue.client, Pos: p})
 		}
 	}
 }

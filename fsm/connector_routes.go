@@ -34,9 +34,9 @@ func newQueueSub(filter string, qos uint32) *logpb.Subscription {
 }
 
 // connectorQueueSubs returns the subscriptions to a connector's private queue filters, which an edit must keep.
-func (a *applier) connectorQueueSubs(client string) []*logpb.Subscription {
+func (ct *connectorTable) connectorQueueSubs(client string) []*logpb.Subscription {
 	subs := []*logpb.Subscription{newQueueSub(client, 1)}
-	if s := a.sessions[client]; s != nil && s.ledger != nil && s.findSub(client+qos2Suffix) != nil {
+	if s := ct.sessions[client]; s != nil && s.ledger != nil && s.findSub(client+qos2Suffix) != nil {
 		subs = append(subs, newQueueSub(client+qos2Suffix, 2))
 	}
 	return subs
@@ -44,7 +44,7 @@ func (a *applier) connectorQueueSubs(client string) []*logpb.Subscription {
 
 // updateRoutes creates a connector's QoS 2 queue filter if it is needed, and stops queueing on its other
 // filters once they hold no messages from before LevelQueues. It does nothing below that level.
-func (a *applier) updateRoutes(s *sess) {
+func (ct *connectorTable) updateRoutes(s *sess) {
 	if s.ledger == nil {
 		return
 	}
@@ -53,14 +53,14 @@ func (a *applier) updateRoutes(s *sess) {
 			continue
 		}
 		if n.QoS == 2 && s.findSub(s.client+qos2Suffix) == nil {
-			a.addSubscriptions(s, []*logpb.Subscription{newQueueSub(s.client+qos2Suffix, 2)}, &Result{Pos: session.At(a.index, a.posOffset) - 1})
+			ct.subs.addSubscriptions(s, []*logpb.Subscription{newQueueSub(s.client+qos2Suffix, 2)}, &Result{Pos: session.At(ct.index, ct.posOffset) - 1})
 		}
 		if n.hasQueue() && s.ledger.Legacy == 0 {
 			m := *n
 			m.since, m.queuesQoS0 = sinceRouted, false
-			a.attachSub(s, &m)
-			a.putSubscription(s, &m)
-			a.touched = append(a.touched, n.filter)
+			ct.subs.attachSub(s, &m)
+			ct.subs.putSubscription(s, &m)
+			ct.batch.touched = append(ct.batch.touched, n.filter)
 		}
 	}
 }
@@ -87,21 +87,21 @@ func appendRouteTargets(to []routeTarget, f *filter, m *session.Message) []route
 	return to
 }
 
-// appendRoutedQueues appends the queue filter of each connector in a.routed, and empties that list.
-func (a *applier) appendRoutedQueues(filters []*filter) []*filter {
-	for _, d := range a.routed {
-		if f := a.selectConnectorQueue(d); !slices.Contains(filters, f) {
+// appendRoutedQueues appends the queue filter of each connector in ct.routed, and empties that list.
+func (ct *connectorTable) appendRoutedQueues(filters []*filter) []*filter {
+	for _, d := range ct.routed {
+		if f := ct.selectConnectorQueue(d); !slices.Contains(filters, f) {
 			filters = append(filters, f)
 		}
 	}
-	clear(a.routed)
-	a.routed = a.routed[:0]
+	clear(ct.routed)
+	ct.routed = ct.routed[:0]
 	return filters
 }
 
 // selectConnectorQueue counts a message as queued for a connector, and returns the filter to queue it on.
-func (a *applier) selectConnectorQueue(d routeTarget) *filter {
-	a.editLedger(d.sess.ledger).Queued++
+func (ct *connectorTable) selectConnectorQueue(d routeTarget) *filter {
+	ct.editLedger(d.sess.ledger).Queued++
 	if d.qos == 2 {
 		if n := d.sess.findSub(d.sess.client + qos2Suffix); n != nil {
 			return n.filter

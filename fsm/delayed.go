@@ -16,6 +16,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
 
 const (
@@ -26,24 +27,39 @@ const (
 	tenantDelayedShare = 10
 )
 
-// delayedIndex is what memory holds of the delayed messages.
-type delayedIndex struct {
+// delayedQueue is what memory holds of the delayed messages.
+type delayedQueue struct {
+	*common
+	batch *batch
 	// queue has a timer for each message, with its due wall time as at, its position as epoch, and its tenant as client.
 	queue timers
 	bytes uint64
 	// perUser counts the messages that the clients of each user have published.
 	perUser map[string]int
+	written map[uint64]*logpb.Delayed // those that the batch has stored, by position
+
+	objects    *objectRecords
+	tenants    *Tenants
+	topicCache *topics.Topics[topicMatch]
+	clients    interface {
+		heldSession(client string, epoch uint64) *sess
+		recordInboundQoS2(s *sess, id uint16, topic string, payload []byte) (first bool)
+	}
+	publisher interface {
+		publishMessage(topic *topics.Topic[topicMatch], p session.Pos, m *session.Message, from publisherInfo) bool
+		countDelayedIntake(t *Tenant, d *logpb.Delayed)
+	}
 }
 
-func (x *delayedIndex) countForUser(d *logpb.Delayed, change int) {
+func (dq *delayedQueue) countForUser(d *logpb.Delayed, change int) {
 	if d.FromApi {
 		return
 	}
-	if x.perUser == nil {
-		x.perUser = map[string]int{}
+	if dq.perUser == nil {
+		dq.perUser = map[string]int{}
 	}
-	if x.perUser[d.User] += change; x.perUser[d.User] == 0 {
-		delete(x.perUser, d.User)
+	if dq.perUser[d.User] += change; dq.perUser[d.User] == 0 {
+		delete(dq.perUser, d.User)
 	}
 }
 
@@ -56,42 +72,43 @@ func delayedSize(d *logpb.Delayed) uint64 {
 	return uint64(len(d.Topic) + len(d.Payload) + len(d.Properties) + len(d.Client) + len(d.User) + len(d.Bearer))
 }
 
-func (a *applier) applyDelayedPut(c *logpb.DelayedPut, r *Result) {
+func (dq *delayedQueue) applyDelayedPut(c *logpb.DelayedPut, r *Result) {
 	d := cmp.Or(c.Message, &logpb.Delayed{})
-	d.Pos, d.Due, d.Stamp = uint64(r.Pos), a.dueTime(c), a.now
+	d.Pos, d.Due, d.Stamp = uint64(r.Pos), dq.dueTime(c), dq.now
 	var s *sess
 	if !d.FromApi {
-		if s = a.sessionAtEpoch(d.Client, c.Epoch, r); s == nil {
+		if s = dq.clients.heldSession(d.Client, c.Epoch); s == nil {
+			r.Err = ErrStale
 			return
 		}
-		d.User, d.UserStored = s.rec.User, a.users[s.rec.User] != nil
-		d.Tenant, _ = a.policy.SplitClientID(d.Client)
+		d.User, d.UserStored = s.rec.User, dq.objects.users[s.rec.User] != nil
+		d.Tenant, _ = dq.objects.policy.SplitClientID(d.Client)
 	}
 	id, hasID := uint16(c.PacketId), s != nil && d.Qos == 2
-	if hasID && !a.recordInboundQoS2(s, id, fmt.Sprintf("%d\x00%s", c.Seconds, d.Topic), d.Payload) {
+	if hasID && !dq.clients.recordInboundQoS2(s, id, fmt.Sprintf("%d\x00%s", c.Seconds, d.Topic), d.Payload) {
 		r.Duplicate = true
 		return
 	}
-	if r.Err = a.checkDelayedLimits(d); r.Err != nil {
+	if r.Err = dq.checkDelayedLimits(d); r.Err != nil {
 		if hasID { // No PUBREL follows a refusal, and the client's next attempt is no duplicate.
 			delete(s.received, id)
-			a.del(receivedKey(s.client, id))
+			dq.batch.del(receivedKey(s.client, id))
 		}
 		return
 	}
-	a.storeDelayed(d)
-	a.indexDelayed(d)
-	if t := a.tenants.Get(d.Tenant); t != nil {
-		a.countDelayedIntake(t, d)
+	dq.storeDelayed(d)
+	dq.indexDelayed(d)
+	if t := dq.tenants.Get(d.Tenant); t != nil {
+		dq.publisher.countDelayedIntake(t, d)
 	}
 }
 
-func (a *applier) storeDelayed(d *logpb.Delayed) {
-	if a.delayedWritten == nil {
-		a.delayedWritten = map[uint64]*logpb.Delayed{}
+func (dq *delayedQueue) storeDelayed(d *logpb.Delayed) {
+	if dq.written == nil {
+		dq.written = map[uint64]*logpb.Delayed{}
 	}
-	a.delayedWritten[d.Pos] = d
-	a.setProto(delayedKey(d.Due, d.Pos), d)
+	dq.written[d.Pos] = d
+	dq.batch.setProto(delayedKey(d.Due, d.Pos), d)
 }
 
 // DelayedOfTenant returns how many delayed messages one tenant may have.
@@ -100,53 +117,53 @@ func (l Limits) DelayedOfTenant() int64 {
 }
 
 // checkDelayedLimits refuses d if the cluster, or its tenant, has no room for it.
-func (st *state) checkDelayedLimits(d *logpb.Delayed) error {
-	switch t := st.tenants.Get(d.Tenant); {
+func (dq *delayedQueue) checkDelayedLimits(d *logpb.Delayed) error {
+	switch t := dq.tenants.Get(d.Tenant); {
 	case d.Tenant != "" && (t == nil || t.Removing):
 		return refused(fault.TenantNotFound, d.Tenant)
-	case t != nil && t.Delayed() >= st.limits.DelayedOfTenant():
+	case t != nil && t.Delayed() >= dq.limits.DelayedOfTenant():
 		return refused(fault.TenantQuota, t.Name, "delayed_messages", t.Delayed())
-	case t != nil && t.counts.delayedBytes+delayedSize(d) > st.limits.DelayedBytes/tenantDelayedShare:
-		return refused(fault.TenantQuota, t.Name, "delayed_bytes", st.limits.DelayedBytes/tenantDelayedShare)
-	case uint64(len(st.delayed.queue.h)) >= st.limits.DelayedMessages:
+	case t != nil && t.counts.delayedBytes+delayedSize(d) > dq.limits.DelayedBytes/tenantDelayedShare:
+		return refused(fault.TenantQuota, t.Name, "delayed_bytes", dq.limits.DelayedBytes/tenantDelayedShare)
+	case uint64(len(dq.queue.h)) >= dq.limits.DelayedMessages:
 		return refused(fault.DelayedLimit, "delayed.max_messages")
-	case st.delayed.bytes+delayedSize(d) > st.limits.DelayedBytes:
+	case dq.bytes+delayedSize(d) > dq.limits.DelayedBytes:
 		return refused(fault.DelayedLimit, "delayed.max_bytes")
 	}
 	return nil
 }
 
-func (st *state) indexDelayed(d *logpb.Delayed) {
-	st.delayed.queue.push(timer{at: d.Due, epoch: d.Pos, client: d.Tenant})
-	st.delayed.bytes += delayedSize(d)
-	st.delayed.countForUser(d, 1)
-	if t := st.tenants.Get(d.Tenant); t != nil {
+func (dq *delayedQueue) indexDelayed(d *logpb.Delayed) {
+	dq.queue.push(timer{at: d.Due, epoch: d.Pos, client: d.Tenant})
+	dq.bytes += delayedSize(d)
+	dq.countForUser(d, 1)
+	if t := dq.tenants.Get(d.Tenant); t != nil {
 		t.counts.delayed.add(1)
 		t.counts.delayedBytes += delayedSize(d)
 	}
 }
 
-// readDelayed returns the message of a timer in the queue. If it cannot be read, it sets a.err.
-func (a *applier) readDelayed(t timer) *logpb.Delayed {
-	if d := a.delayedWritten[t.epoch]; d != nil {
+// readDelayed returns the message of a timer in the queue. If it cannot be read, it sets the error of the batch.
+func (dq *delayedQueue) readDelayed(t timer) *logpb.Delayed {
+	if d := dq.written[t.epoch]; d != nil {
 		return d
 	}
 	d := new(logpb.Delayed)
-	v, closer, err := a.db.Get(delayedKey(t.at, t.epoch))
+	v, closer, err := dq.batch.db.Get(delayedKey(t.at, t.epoch))
 	if err == nil {
 		err = errors.Join(proto.Unmarshal(v, d), closer.Close())
 	}
-	a.err = cmp.Or(a.err, err)
+	dq.batch.err = cmp.Or(dq.batch.err, err)
 	return d
 }
 
 // takeDelayed deletes and returns the message at index i of the queue.
-func (a *applier) takeDelayed(i int) *logpb.Delayed {
-	d := a.readDelayed(heap.Remove(&a.delayed.queue.h, i).(timer))
-	a.del(delayedKey(d.Due, d.Pos))
-	a.delayed.bytes -= delayedSize(d)
-	a.delayed.countForUser(d, -1)
-	if t := a.tenants.Get(d.Tenant); t != nil {
+func (dq *delayedQueue) takeDelayed(i int) *logpb.Delayed {
+	d := dq.readDelayed(heap.Remove(&dq.queue.h, i).(timer))
+	dq.batch.del(delayedKey(d.Due, d.Pos))
+	dq.bytes -= delayedSize(d)
+	dq.countForUser(d, -1)
+	if t := dq.tenants.Get(d.Tenant); t != nil {
 		t.counts.delayed.add(-1)
 		t.counts.delayedBytes -= delayedSize(d)
 	}
@@ -154,54 +171,54 @@ func (a *applier) takeDelayed(i int) *logpb.Delayed {
 }
 
 // applyDelayedCancel deletes a delayed message. A tenant can cancel only its own.
-func (a *applier) applyDelayedCancel(tenant string, c *logpb.DelayedCancel) error {
-	i := slices.IndexFunc(a.delayed.queue.h, func(t timer) bool { return t.epoch == c.Pos })
-	if i < 0 || tenant != "" && a.delayed.queue.h[i].client != tenant {
+func (dq *delayedQueue) applyDelayedCancel(tenant string, c *logpb.DelayedCancel) error {
+	i := slices.IndexFunc(dq.queue.h, func(t timer) bool { return t.epoch == c.Pos })
+	if i < 0 || tenant != "" && dq.queue.h[i].client != tenant {
 		return refused(fault.DelayedNotFound, Offset{Pos: session.Pos(c.Pos)}.String())
 	}
-	a.takeDelayed(i)
+	dq.takeDelayed(i)
 	return nil
 }
 
 // releaseDelayed publishes or drops the first of the messages that are due. The leader adds entries until none is left.
-func (a *applier) releaseDelayed() {
+func (dq *delayedQueue) releaseDelayed() {
 	for n, bytes := 0, uint64(0); n < maxReleases && bytes < maxReleaseBytes; n++ {
-		if at := a.nextRelease(); at == 0 || at > a.now {
+		if at := dq.nextRelease(); at == 0 || at > dq.now {
 			return
 		}
-		d := a.takeDelayed(0)
+		d := dq.takeDelayed(0)
 		bytes += delayedSize(d)
 		m := &session.Message{
 			Topic: d.Topic, Payload: d.Payload, Properties: d.Properties,
-			QoS: byte(d.Qos), Retain: d.Retain, Publisher: d.Client, Stamp: a.now, ExpiresAt: a.expiryTime(d.Expiry),
+			QoS: byte(d.Qos), Retain: d.Retain, Publisher: d.Client, Stamp: dq.now, ExpiresAt: dq.expiryTime(d.Expiry),
 		}
-		switch maxLate := a.limits.DelayedMaxLate.Milliseconds(); {
-		case a.err != nil:
+		switch maxLate := dq.limits.DelayedMaxLate.Milliseconds(); {
+		case dq.batch.err != nil:
 			return
-		case maxLate > 0 && a.now+a.minWallOffset()-d.Due > maxLate:
-			a.emit(Event{Kind: EventDelayedLate, Message: m})
-		case !a.isDelayedPermitted(d):
-			a.emit(Event{Kind: EventDelayedDenied, Message: m})
+		case maxLate > 0 && dq.now+dq.minWallOffset()-d.Due > maxLate:
+			dq.batch.emit(Event{Kind: EventDelayedLate, Message: m})
+		case !dq.isDelayedPermitted(d):
+			dq.batch.emit(Event{Kind: EventDelayedDenied, Message: m})
 		default:
-			a.publishMessage(a.topicCache.Get(m.Topic), a.takePos(), m, publisherInfo{user: d.User, wasDelayed: true})
+			dq.publisher.publishMessage(dq.topicCache.Get(m.Topic), dq.takePos(), m, publisherInfo{user: d.User, wasDelayed: true})
 		}
 	}
 }
 
 // isDelayedPermitted reports whether the publisher of d could still publish it now.
-func (st *state) isDelayedPermitted(d *logpb.Delayed) bool {
-	if t := st.tenants.Get(d.Tenant); d.FromApi {
+func (dq *delayedQueue) isDelayedPermitted(d *logpb.Delayed) bool {
+	if t := dq.tenants.Get(d.Tenant); d.FromApi {
 		return t == nil || !t.Suspended
 	}
-	u, exists := st.policy.User(d.User)
+	u, exists := dq.objects.policy.User(d.User)
 	bearer := new(logpb.Bearer)
 	switch {
-	case d.UserStored && !exists, u.Refusal != "", u.Expired(time.UnixMilli(st.wallTime())):
+	case d.UserStored && !exists, u.Refusal != "", u.Expired(time.UnixMilli(dq.wallTime())):
 		return false
-	case st.visible.bans.Check(netip.Addr{}, d.User, d.Client) != nil, proto.Unmarshal(d.Bearer, bearer) != nil:
+	case dq.visible.bans.Check(netip.Addr{}, d.User, d.Client) != nil, proto.Unmarshal(d.Bearer, bearer) != nil:
 		return false
 	}
-	return st.policy.RightsOf(identityOf(d.User, d.Client, bearer)).MayPublishLater(d.Topic) // A disabled user has no permissions.
+	return dq.objects.policy.RightsOf(identityOf(d.User, d.Client, bearer)).MayPublishLater(d.Topic) // A disabled user has no permissions.
 }
 
 // CanDelay reports whether all current members support delayed messages. It does not block.

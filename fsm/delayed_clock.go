@@ -21,32 +21,32 @@ const (
 
 // dueTime returns the wall time at which the message of c is due. The proposer's clock counts as far as the Raft log's
 // wall time, which is less precise, confirms it.
-func (st *state) dueTime(c *logpb.DelayedPut) int64 {
-	start := st.wallTime() + maxWallError
+func (dq *delayedQueue) dueTime(c *logpb.DelayedPut) int64 {
+	start := dq.wallTime() + maxWallError
 	if start-c.ReceivedAt < maxProposalAge {
-		start = min(max(c.ReceivedAt, st.now+st.minWallOffset()), start)
+		start = min(max(c.ReceivedAt, dq.now+dq.minWallOffset()), start)
 	}
 	return start + 1 + int64(c.Seconds)*1000 // The clocks are rounded down.
 }
 
 // minWallOffset returns how far wall time is at least ahead of cluster time, in ms. That is less than the recorded
 // offset, because cluster time catches up after an outage.
-func (st *state) minWallOffset() int64 {
-	ahead := st.wallTime() - st.now
+func (cm *common) minWallOffset() int64 {
+	ahead := cm.wallTime() - cm.now
 	return ahead - min(max(ahead, 0), maxWallError)
 }
 
 // nextRelease returns the cluster time at which the first delayed message is due, or 0. None is due while a member is
 // too old to release it too.
-func (st *state) nextRelease() int64 {
-	if len(st.delayed.queue.h) == 0 || st.level < LevelV040 {
+func (dq *delayedQueue) nextRelease() int64 {
+	if len(dq.queue.h) == 0 || dq.level < LevelV040 {
 		return 0
 	}
 	var previous, last wallOffset
-	for _, offset := range st.wallOffsets[max(len(st.wallOffsets)-2, 0):] {
+	for _, offset := range dq.wallOffsets[max(len(dq.wallOffsets)-2, 0):] {
 		previous, last = last, offset
 	}
-	at := max(st.delayed.queue.earliest()-st.minWallOffset(), 1)
+	at := max(dq.queue.earliest()-dq.minWallOffset(), 1)
 	if last.ahead > previous.ahead {
 		return max(at, last.since+wallJumpHold)
 	}
@@ -55,26 +55,26 @@ func (st *state) nextRelease() int64 {
 
 // correctDueTimes is called before the wall time offset of c is recorded. If that replaces a recent and very different one
 // of the same leader, that came from a wrong clock, and so did the due times of the messages that were accepted since.
-func (a *applier) correctDueTimes(c *logpb.Tick) {
-	if len(a.wallOffsets) == 0 || a.level < LevelV040 {
+func (dq *delayedQueue) correctDueTimes(c *logpb.Tick) {
+	if len(dq.wallOffsets) == 0 || dq.level < LevelV040 {
 		return
 	}
-	wrong := a.wallOffsets[len(a.wallOffsets)-1]
+	wrong := dq.wallOffsets[len(dq.wallOffsets)-1]
 	shift, isNewTerm := c.GetAhead()-wrong.ahead, c.Since > wrong.since
-	if isNewTerm || a.now-wrong.since > wallJumpHold || max(shift, -shift) <= 2*maxWallError {
+	if isNewTerm || dq.now-wrong.since > wallJumpHold || max(shift, -shift) <= 2*maxWallError {
 		return
 	}
-	queue := a.delayed.queue.h
+	queue := dq.queue.h
 	slices.SortFunc(queue, func(x, y timer) int { return cmp.Compare(y.epoch, x.epoch) }) // the newest first
 	for i, t := range queue {
-		d := a.readDelayed(t)
+		d := dq.readDelayed(t)
 		if d.Stamp < wrong.since {
 			break
 		}
-		a.del(delayedKey(d.Due, d.Pos))
-		d.Due, d.Stamp = d.Due+shift+maxWallError, a.now
-		a.storeDelayed(d)
+		dq.batch.del(delayedKey(d.Due, d.Pos))
+		d.Due, d.Stamp = d.Due+shift+maxWallError, dq.now
+		dq.storeDelayed(d)
 		queue[i].at = d.Due
 	}
-	heap.Init(&a.delayed.queue.h)
+	heap.Init(&dq.queue.h)
 }

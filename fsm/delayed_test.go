@@ -128,7 +128,7 @@ func TestDelayedSurvivesTheWrongClockOfALeader(t *testing.T) {
 func TestDelayCountsFromAPlausibleClock(t *testing.T) {
 	r := newTape(t)
 	for skew, want := range map[int64]int64{-60_000: maxWallError, -3000: 0, 700: 700, 60_000: maxWallError} {
-		if got := r.store.state.dueTime(&logpb.DelayedPut{Seconds: 1, ReceivedAt: r.stamp + skew}) - r.stamp; got != 1001+want {
+		if got := r.store.state.delayed.dueTime(&logpb.DelayedPut{Seconds: 1, ReceivedAt: r.stamp + skew}) - r.stamp; got != 1001+want {
 			t.Errorf("with a clock that is %d ms ahead, it is due in %d ms", skew, got)
 		}
 	}

@@ -34,6 +34,32 @@ func HasDeviceRecord(client string) bool {
 	return !auth.IsAssignedID(client) && len(client) <= MaxDeviceID
 }
 
+// deviceTable is what the state keeps in memory about device records, apart from sess.device. It also writes their timeline.
+type deviceTable struct {
+	*common
+	batch          *batch
+	total, offline int
+	known          nameFilter // has every client ID with a record
+	// oldest is at or before the first cluster time in each class of the index, or 0 if the class is empty.
+	// It may differ between nodes: it only saves reads, and never decides what is removed.
+	oldest [numEvictionClasses]int64
+
+	watched []WatchedRole // parsed from the settings
+	// userConnections counts by user the connections whose client IDs get no record.
+	userConnections map[string]int
+	departures      int64                    // see Store.Departures
+	timeouts        int64                    // see Store.Timeouts
+	lastQuietMs     int64                    // likewise
+	written         map[string]*logpb.Device // the records that the batch has set, or with nil deleted
+
+	sessions  map[string]*sess
+	objects   *objectRecords
+	tenants   *Tenants
+	histories interface {
+		appendProtoToStream(id StreamID, topic string, m proto.Message)
+	}
+}
+
 // readDevice reads the device record of a client ID. It returns nil if there is none.
 func readDevice(db pebble.Reader, client string) (*logpb.Device, error) {
 	v, closer, err := db.Get(namedKey(keyDevice, client))
@@ -48,15 +74,15 @@ func readDevice(db pebble.Reader, client string) (*logpb.Device, error) {
 }
 
 // findDevice returns the record of a client, or nil. It reads Pebble only for a client that returns without a session.
-func (a *applier) findDevice(client string) *logpb.Device {
-	if s := a.sessions[client]; s != nil && s.device != nil {
+func (dt *deviceTable) findDevice(client string) *logpb.Device {
+	if s := dt.sessions[client]; s != nil && s.device != nil {
 		return s.device
 	}
-	if d, written := a.devicesWritten[client]; written || !a.devices.known.mayContain(client) {
+	if d, written := dt.written[client]; written || !dt.known.mayContain(client) {
 		return d
 	}
-	d, err := readDevice(a.db, client)
-	a.err = cmp.Or(a.err, err)
+	d, err := readDevice(dt.batch.db, client)
+	dt.batch.err = cmp.Or(dt.batch.err, err)
 	return d
 }
 
@@ -80,70 +106,70 @@ func (f *nameFilter) mayContain(name string) bool {
 }
 
 // cacheDevice keeps d (nil if deleted) with the client's session, if it has one, and notes that Pebble may have it.
-func (st *state) cacheDevice(client string, d *logpb.Device) {
-	st.devices.known.add(client)
-	if s := st.sessions[client]; s != nil {
+func (dt *deviceTable) cacheDevice(client string, d *logpb.Device) {
+	dt.known.add(client)
+	if s := dt.sessions[client]; s != nil {
 		s.device = d
 	}
 }
 
 // takeDevice returns the record of a client, or nil, and removes it from the counts and the
 // index of offline devices. The caller must pass it to putDevice or deleteDevice.
-func (a *applier) takeDevice(client string) *logpb.Device {
-	d := a.findDevice(client)
+func (dt *deviceTable) takeDevice(client string) *logpb.Device {
+	d := dt.findDevice(client)
 	if d == nil {
 		return nil
 	}
-	a.devices.total--
+	dt.total--
 	if d.OfflineStamp != 0 {
-		a.devices.offline--
-		a.del(offlineIndexKey(evictionClass(d), d.OfflineStamp, client))
+		dt.offline--
+		dt.batch.del(offlineIndexKey(evictionClass(d), d.OfflineStamp, client))
 	}
 	return d
 }
 
 // putDevice stores a device record, and adds it to the counts and, if offline, to the index.
-func (a *applier) putDevice(client string, d *logpb.Device) {
-	a.cacheDeviceWrite(client, d)
-	a.setProto(namedKey(keyDevice, client), d)
-	a.devices.total++
+func (dt *deviceTable) putDevice(client string, d *logpb.Device) {
+	dt.cacheDeviceWrite(client, d)
+	dt.batch.setProto(namedKey(keyDevice, client), d)
+	dt.total++
 	if d.OfflineStamp != 0 {
-		a.devices.countOffline(evictionClass(d), d.OfflineStamp)
-		a.set(offlineIndexKey(evictionClass(d), d.OfflineStamp, client), nil)
+		dt.countOffline(evictionClass(d), d.OfflineStamp)
+		dt.batch.set(offlineIndexKey(evictionClass(d), d.OfflineStamp, client), nil)
 	}
 }
 
-func (a *applier) deleteDevice(client string) {
-	a.cacheDeviceWrite(client, nil)
-	a.del(namedKey(keyDevice, client))
+func (dt *deviceTable) deleteDevice(client string) {
+	dt.cacheDeviceWrite(client, nil)
+	dt.batch.del(namedKey(keyDevice, client))
 }
 
 // cacheDeviceWrite keeps d (nil if deleted) for later entries of the batch, which cannot read it from Pebble.
-func (a *applier) cacheDeviceWrite(client string, d *logpb.Device) {
-	if a.devicesWritten == nil {
-		a.devicesWritten = map[string]*logpb.Device{}
+func (dt *deviceTable) cacheDeviceWrite(client string, d *logpb.Device) {
+	if dt.written == nil {
+		dt.written = map[string]*logpb.Device{}
 	}
-	a.devicesWritten[client] = d
-	a.cacheDevice(client, d)
+	dt.written[client] = d
+	dt.cacheDevice(client, d)
 }
 
 // updateDevice changes the record of a client, which it creates if necessary, and copies the
 // description of the connection from e.
-func (a *applier) updateDevice(client string, e *logpb.DeviceEvent, change func(*logpb.Device)) {
-	if !a.tenants.HasDeviceRecord(client) {
+func (dt *deviceTable) updateDevice(client string, e *logpb.DeviceEvent, change func(*logpb.Device)) {
+	if !dt.tenants.HasDeviceRecord(client) {
 		return
 	}
-	d := a.takeDevice(client)
+	d := dt.takeDevice(client)
 	if d == nil {
 		d = &logpb.Device{FirstSeen: e.Since}
 	}
 	d.User, d.Address, d.Node, d.Protocol = e.User, e.Address, e.Node, e.Protocol
 	change(d)
-	a.putDevice(client, d)
+	dt.putDevice(client, d)
 }
 
-func (a *applier) markDeviceOnline(client string, e *logpb.DeviceEvent, tokenRoles []string, cert *logpb.PresentedCert, profile []byte) {
-	a.updateDevice(client, e, func(d *logpb.Device) {
+func (dt *deviceTable) markDeviceOnline(client string, e *logpb.DeviceEvent, tokenRoles []string, cert *logpb.PresentedCert, profile []byte) {
+	dt.updateDevice(client, e, func(d *logpb.Device) {
 		if d.Connections > 0 {
 			d.Reconnects = countsAfterReconnect(d, e.Since)
 		}
@@ -153,15 +179,15 @@ func (a *applier) markDeviceOnline(client string, e *logpb.DeviceEvent, tokenRol
 	})
 }
 
-func (a *applier) markDeviceOffline(client string, e *logpb.DeviceEvent, tokenRoles []string) {
-	a.updateDevice(client, e, func(d *logpb.Device) {
-		d.DisconnectedAt, d.OfflineStamp = a.toWallMillis(a.now), max(a.now, 1)
+func (dt *deviceTable) markDeviceOffline(client string, e *logpb.DeviceEvent, tokenRoles []string) {
+	dt.updateDevice(client, e, func(d *logpb.Device) {
+		d.DisconnectedAt, d.OfflineStamp = dt.toWallMillis(dt.now), max(dt.now, 1)
 		d.Reason, d.QuietMs, d.Persistent, d.TokenRoles = e.Reason, e.QuietMs, e.Expiry > 0, tokenRoles
 	})
 }
 
-func (a *applier) createDeviceForSession(client string, e *logpb.DeviceEvent) {
-	a.updateDevice(client, e, func(d *logpb.Device) {
+func (dt *deviceTable) createDeviceForSession(client string, e *logpb.DeviceEvent) {
+	dt.updateDevice(client, e, func(d *logpb.Device) {
 		switch {
 		case e.Node != "":
 			d.Connections, d.ConnectedAt = 1, e.Since
@@ -169,7 +195,7 @@ func (a *applier) createDeviceForSession(client string, e *logpb.DeviceEvent) {
 		case e.Epoch != 0:
 			d.Connections, d.DisconnectedAt = 1, e.Since
 		}
-		d.OfflineStamp, d.Persistent = max(a.now, 1), e.Expiry > 0
+		d.OfflineStamp, d.Persistent = max(dt.now, 1), e.Expiry > 0
 	})
 }
 
@@ -192,32 +218,32 @@ func countsAfterReconnect(d *logpb.Device, now int64) []uint32 {
 
 // setUserLastConnect stores when a known user last connected. Device records cannot provide that: they
 // expire, and clients with assigned IDs have none.
-func (a *applier) setUserLastConnect(user string, wallMs int64) {
-	if a.users[user] != nil {
-		a.set(namedKey(keyUserSeen, user), uint64Value(uint64(wallMs)))
+func (dt *deviceTable) setUserLastConnect(user string, wallMs int64) {
+	if dt.objects.users[user] != nil {
+		dt.batch.set(namedKey(keyUserSeen, user), uint64Value(uint64(wallMs)))
 	}
 }
 
-func (a *applier) deleteUserLastConnect(user string) {
-	if a.reached >= LevelHistory {
-		a.del(namedKey(keyUserSeen, user))
+func (dt *deviceTable) deleteUserLastConnect(user string) {
+	if dt.reached >= LevelHistory {
+		dt.batch.del(namedKey(keyUserSeen, user))
 	}
-	if a.reached >= LevelV060 {
-		a.del(namedKey(keyProfile, user))
+	if dt.reached >= LevelV060 {
+		dt.batch.del(namedKey(keyProfile, user))
 	}
 }
 
-func (a *applier) applyDeviceForget(c *logpb.DeviceForget) error {
+func (dt *deviceTable) applyDeviceForget(c *logpb.DeviceForget) error {
 	user, isUser := strings.CutPrefix(c.Client, UserDevicePrefix)
-	userOnline := isUser && a.level >= LevelV040 && a.devices.userConnections[user] > 0
-	if s := a.sessions[c.Client]; s != nil && s.rec.Owner != "" || userOnline {
+	userOnline := isUser && dt.level >= LevelV040 && dt.userConnections[user] > 0
+	if s := dt.sessions[c.Client]; s != nil && s.rec.Owner != "" || userOnline {
 		return refused(fault.DeviceOnline, c.Client)
 	}
-	if a.takeDevice(c.Client) == nil {
+	if dt.takeDevice(c.Client) == nil {
 		return refused(fault.DeviceNotFound, c.Client)
 	}
-	a.deleteDevice(c.Client)
-	a.appendDeviceEvent(c.Client, DeviceForgotten, new(logpb.DeviceEvent))
+	dt.deleteDevice(c.Client)
+	dt.appendDeviceEvent(c.Client, DeviceForgotten, new(logpb.DeviceEvent))
 	return nil
 }
 
@@ -327,7 +353,7 @@ func (s *Store) IsSuperseded(d Device) bool {
 func (s *Store) NeverConnected() ([]string, error) {
 	var names []string
 	s.mu.Lock()
-	for name, u := range s.state.users {
+	for name, u := range s.state.objects.users {
 		isPerson := slices.ContainsFunc(u.Roles, func(r string) bool { return r == "api-viewer" || r == "api-operator" || r == "api-admin" })
 		if source := u.Origin.GetSource(); !isPerson && (source == "" || source == auth.FromEnrolment) {
 			names = append(names, name)

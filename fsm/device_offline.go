@@ -32,22 +32,6 @@ const (
 	offlineKeyPrefixLen = 10
 )
 
-// deviceIndex is what the state keeps in memory about device records, apart from sess.device.
-type deviceIndex struct {
-	total, offline int
-	known          nameFilter // has every client ID with a record
-	// oldest is at or before the first cluster time in each class of the index, or 0 if the class is empty.
-	// It may differ between nodes: it only saves reads, and never decides what is removed.
-	oldest [numEvictionClasses]int64
-
-	watched []WatchedRole // parsed from the settings
-	// userConnections counts by user the connections whose client IDs get no record.
-	userConnections map[string]int
-	departures      int64 // see Store.Departures
-	timeouts        int64 // see Store.Timeouts
-	lastQuietMs     int64 // likewise
-}
-
 func evictionClass(d *logpb.Device) byte {
 	switch {
 	case d.Connections > 1 || d.Kept:
@@ -63,72 +47,72 @@ func offlineIndexKey(class byte, stamp int64, client string) []byte {
 	return append(binary.BigEndian.AppendUint64(k, uint64(stamp)), client...)
 }
 
-func (x *deviceIndex) countOffline(class byte, stamp int64) {
-	x.offline++
-	if x.oldest[class] == 0 || stamp < x.oldest[class] {
-		x.oldest[class] = stamp
+func (dt *deviceTable) countOffline(class byte, stamp int64) {
+	dt.offline++
+	if dt.oldest[class] == 0 || stamp < dt.oldest[class] {
+		dt.oldest[class] = stamp
 	}
 }
 
-func (st *state) loadDevice(client string, d *logpb.Device) {
-	st.cacheDevice(client, d)
-	st.devices.total++
+func (dt *deviceTable) loadDevice(client string, d *logpb.Device) {
+	dt.cacheDevice(client, d)
+	dt.total++
 	if d.OfflineStamp != 0 {
-		st.devices.countOffline(evictionClass(d), d.OfflineStamp)
+		dt.countOffline(evictionClass(d), d.OfflineStamp)
 	}
 }
 
-func (st *state) hasExcessDevices() bool {
-	return st.devices.offline > 0 && uint64(st.devices.total) > st.limits.MaxDevices
+func (dt *deviceTable) hasExcessDevices() bool {
+	return dt.offline > 0 && uint64(dt.total) > dt.limits.MaxDevices
 }
 
 // nextDeviceExpiry returns a cluster time at or before the next expiry of a device record, or 0 for none.
-func (st *state) nextDeviceExpiry() int64 {
-	age, oldest := st.limits.DeviceMaxAge.Milliseconds(), st.devices.oldest[classSeenOnce]
-	if age == 0 || oldest == 0 || st.devices.offline == 0 {
+func (dt *deviceTable) nextDeviceExpiry() int64 {
+	age, oldest := dt.limits.DeviceMaxAge.Milliseconds(), dt.oldest[classSeenOnce]
+	if age == 0 || oldest == 0 || dt.offline == 0 {
 		return 0
 	}
 	return oldest + age
 }
 
 // nextDeviceEviction returns the cluster time at which the leader should add an entry to evict, or 0.
-func (st *state) nextDeviceEviction() int64 {
-	if st.hasExcessDevices() {
-		return st.now
+func (dt *deviceTable) nextDeviceEviction() int64 {
+	if dt.hasExcessDevices() {
+		return dt.now
 	}
-	if at := st.nextDeviceExpiry(); at != 0 {
+	if at := dt.nextDeviceExpiry(); at != 0 {
 		return at + deviceExpiryDelayMs
 	}
 	return 0
 }
 
 // shouldEvictDevices reports whether an entry with this cluster time has to scan for records to evict.
-func (st *state) shouldEvictDevices(stamp int64) bool {
-	at := st.nextDeviceExpiry()
-	return st.hasExcessDevices() || at != 0 && at <= max(stamp, st.now)
+func (dt *deviceTable) shouldEvictDevices(stamp int64) bool {
+	at := dt.nextDeviceExpiry()
+	return dt.hasExcessDevices() || at != 0 && at <= max(stamp, dt.now)
 }
 
 // evictDevices deletes expired and excess records of offline devices. Earlier entries must be in Pebble.
-func (a *applier) evictDevices() {
-	if !a.shouldEvictDevices(a.now) {
+func (dt *deviceTable) evictDevices() {
+	if !dt.shouldEvictDevices(dt.now) {
 		return
 	}
-	age, budget := a.limits.DeviceMaxAge.Milliseconds(), maxEvictionsPerEntry
-	expired := func(class byte, stamp int64) bool { return class == classSeenOnce && age != 0 && stamp+age <= a.now }
+	age, budget := dt.limits.DeviceMaxAge.Milliseconds(), maxEvictionsPerEntry
+	expired := func(class byte, stamp int64) bool { return class == classSeenOnce && age != 0 && stamp+age <= dt.now }
 	// Expired records go first, because that may remove the excess. The second pass resumes where the first
 	// one stopped: it must not see the keys that this batch has deleted.
 	var resume [numEvictionClasses][]byte
-	for _, due := range []func(byte, int64) bool{expired, func(byte, int64) bool { return a.hasExcessDevices() }} {
+	for _, due := range []func(byte, int64) bool{expired, func(byte, int64) bool { return dt.hasExcessDevices() }} {
 		for class := range byte(numEvictionClasses) {
-			if a.devices.oldest[class] == 0 {
+			if dt.oldest[class] == 0 {
 				continue
 			}
 			if resume[class] == nil {
-				resume[class] = offlineIndexKey(class, a.devices.oldest[class], "")
+				resume[class] = offlineIndexKey(class, dt.oldest[class], "")
 			}
 			var err error
-			if resume[class], err = a.evictFrom(resume[class], &budget, due); err != nil && a.err == nil {
-				a.err = err
+			if resume[class], err = dt.evictFrom(resume[class], &budget, due); err != nil && dt.batch.err == nil {
+				dt.batch.err = err
 			}
 		}
 	}
@@ -136,9 +120,9 @@ func (a *applier) evictDevices() {
 
 // evictFrom removes the records of one class from an index key on, while they are due and the
 // budget lasts. It returns the first key that remains.
-func (a *applier) evictFrom(from []byte, budget *int, due func(class byte, stamp int64) bool) (next []byte, err error) {
+func (dt *deviceTable) evictFrom(from []byte, budget *int, due func(class byte, stamp int64) bool) (next []byte, err error) {
 	class := from[1]
-	it, err := a.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: []byte{keyOffline, class + 1}})
+	it, err := dt.batch.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: []byte{keyOffline, class + 1}})
 	if err != nil {
 		return nil, err
 	}
@@ -147,16 +131,16 @@ func (a *applier) evictFrom(from []byte, budget *int, due func(class byte, stamp
 		k := it.Key()
 		stamp := int64(binary.BigEndian.Uint64(k[2:]))
 		if *budget == 0 || !due(class, stamp) {
-			a.devices.oldest[class] = stamp
+			dt.oldest[class] = stamp
 			return append(next, k...), nil
 		}
 		*budget--
-		a.del(k)
-		a.deleteDevice(string(k[offlineKeyPrefixLen:]))
-		a.devices.total--
-		a.devices.offline--
+		dt.batch.del(k)
+		dt.deleteDevice(string(k[offlineKeyPrefixLen:]))
+		dt.total--
+		dt.offline--
 	}
-	a.devices.oldest[class] = 0
+	dt.oldest[class] = 0
 	return nil, nil
 }
 

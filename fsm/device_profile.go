@@ -9,12 +9,12 @@ import (
 
 // setUserProfile stores the profile of a connection that has no device record. To bound the number of records, each
 // stored user has one, and all other clients share one for each port.
-func (a *applier) setUserProfile(c *logpb.Claim, e *logpb.DeviceEvent) {
+func (dt *deviceTable) setUserProfile(c *logpb.Claim, e *logpb.DeviceEvent) {
 	name := c.User
-	if a.users[name] == nil {
+	if dt.objects.users[name] == nil {
 		name = "\x00" + strconv.Itoa(int(c.Port))
 	}
-	a.setProto(namedKey(keyProfile, name), &logpb.Device{
+	dt.batch.setProto(namedKey(keyProfile, name), &logpb.Device{
 		User: e.User, Address: e.Address, Node: e.Node, ConnectedAt: e.Since, Connections: 1, Profile: c.Profile,
 	})
 }

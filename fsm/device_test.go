@@ -270,7 +270,7 @@ func TestDevicesExpire(t *testing.T) {
 	expiry := r.stamp + 3600_000
 	r.stamp += 1000
 	r.visit(ReasonClosed, "back")
-	if due := r.store.state.nextDeviceEviction(); due != expiry+deviceExpiryDelayMs {
+	if due := r.store.state.devices.nextDeviceEviction(); due != expiry+deviceExpiryDelayMs {
 		t.Errorf("due at %d, want %d", due, expiry+deviceExpiryDelayMs)
 	}
 	r.stamp = expiry - 1
@@ -288,7 +288,7 @@ func TestDevicesExpire(t *testing.T) {
 	r.set("devices.max", "3")
 	r.ticks(1)
 	r.wantDevices("back", "online", "twice")
-	if due := r.store.state.nextDeviceEviction(); due != 0 {
+	if due := r.store.state.devices.nextDeviceEviction(); due != 0 {
 		t.Errorf("with nothing to expire, the leader is asked for an entry at %d", due)
 	}
 }
@@ -304,7 +304,7 @@ func TestOnlineDevicesAreNotEvicted(t *testing.T) {
 	}
 	r.ticks(1)
 	r.wantDevices("1", "2")
-	if due := r.store.state.nextDeviceEviction(); due != 0 {
+	if due := r.store.state.devices.nextDeviceEviction(); due != 0 {
 		t.Errorf("with nothing to evict, the leader is asked for an entry at %d", due)
 	}
 }

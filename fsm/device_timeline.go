@@ -55,37 +55,30 @@ const (
 )
 
 // hasTimeline reports whether device events are recorded for s. The cluster's internal sessions have none.
-func (a *applier) hasTimeline(s *sess) bool {
-	return a.reached >= LevelHistory && !s.isPlaceholder() && s.rec.User != ConnectorUser &&
+func (dt *deviceTable) hasTimeline(s *sess) bool {
+	return dt.reached >= LevelHistory && !s.isPlaceholder() && s.rec.User != ConnectorUser &&
 		(s.rec.Address != "" || !strings.HasPrefix(s.client, ImportClientPrefix))
 }
 
 // recordSessionEvent completes e with the current state of s, and appends it to the timeline.
-func (a *applier) recordSessionEvent(s *sess, kind DeviceEventKind, e *logpb.DeviceEvent) {
-	if !a.hasTimeline(s) {
+func (dt *deviceTable) recordSessionEvent(s *sess, kind DeviceEventKind, e *logpb.DeviceEvent) {
+	if !dt.hasTimeline(s) {
 		return
 	}
 	e.Session, e.Epoch, e.Expiry = s.rec.Incarnation, s.rec.Epoch, s.rec.Expiry
 	e.Cursor, e.Horizon = uint64(s.cursorPos()), s.rec.Horizon
-	a.appendDeviceEvent(s.client, kind, e)
+	dt.appendDeviceEvent(s.client, kind, e)
 }
 
-func (a *applier) appendDeviceEvent(client string, kind DeviceEventKind, e *logpb.DeviceEvent) {
-	e.Kind, e.At = uint32(kind), uint64(session.At(a.index, a.posOffset))
-	a.appendProtoToStream(DeviceStream, client, e)
+func (dt *deviceTable) appendDeviceEvent(client string, kind DeviceEventKind, e *logpb.DeviceEvent) {
+	e.Kind, e.At = uint32(kind), uint64(session.At(dt.index, dt.posOffset))
+	dt.histories.appendProtoToStream(DeviceStream, client, e)
 }
 
-func (a *applier) toWallMillis(clusterTime int64) int64 {
-	if clusterTime == 0 {
-		return 0
-	}
-	return toWallTime(a.wallOffsets, clusterTime).UnixMilli()
-}
-
-func (a *applier) newConnectionEvent(s *sess) *logpb.DeviceEvent {
+func (dt *deviceTable) newConnectionEvent(s *sess) *logpb.DeviceEvent {
 	return &logpb.DeviceEvent{
 		User: truncateText(s.rec.User), Address: truncateText(s.rec.Address),
-		Node: s.rec.Owner, Protocol: s.rec.Protocol, Since: a.toWallMillis(s.rec.Since),
+		Node: s.rec.Owner, Protocol: s.rec.Protocol, Since: dt.toWallMillis(s.rec.Since),
 	}
 }
 
@@ -101,65 +94,65 @@ func truncateText(text string) string {
 }
 
 // recordConnect adds a new connection of s to the timeline, the device record and the user's last connect.
-func (a *applier) recordConnect(s *sess, resumed bool, c *logpb.Claim) {
-	if !a.hasTimeline(s) {
+func (dt *deviceTable) recordConnect(s *sess, resumed bool, c *logpb.Claim) {
+	if !dt.hasTimeline(s) {
 		return
 	}
-	e := a.newConnectionEvent(s)
+	e := dt.newConnectionEvent(s)
 	e.Resumed = resumed
-	a.recordSessionEvent(s, DeviceConnected, e)
+	dt.recordSessionEvent(s, DeviceConnected, e)
 	cert, profile := c.Cert, c.Profile
-	if a.reached < LevelV060 {
+	if dt.reached < LevelV060 {
 		profile = nil
 	}
-	if a.reached < LevelV050 {
+	if dt.reached < LevelV050 {
 		cert = nil
 	}
 	// A certificate can expire, so a user whose client ID gets no record then has one of its own.
-	if id, has := a.deviceIDOf(s); has || cert != nil && s.countsForUser {
-		a.markDeviceOnline(id, e, s.rec.TokenRoles, cert, profile)
+	if id, has := dt.deviceIDOf(s); has || cert != nil && s.countsForUser {
+		dt.markDeviceOnline(id, e, s.rec.TokenRoles, cert, profile)
 	} else if len(profile) > 0 {
-		a.setUserProfile(c, e)
+		dt.setUserProfile(c, e)
 	}
-	a.setUserLastConnect(s.rec.User, e.Since)
+	dt.setUserLastConnect(s.rec.User, e.Since)
 }
 
 // recordDisconnect adds the end of the connection that still owns s to the timeline and the device record.
 // rel is nil unless the connection's node reported the end.
-func (a *applier) recordDisconnect(s *sess, reason DisconnectReason, rel *logpb.Release) {
-	if !a.hasTimeline(s) {
+func (dt *deviceTable) recordDisconnect(s *sess, reason DisconnectReason, rel *logpb.Release) {
+	if !dt.hasTimeline(s) {
 		return
 	}
-	e := a.newConnectionEvent(s)
+	e := dt.newConnectionEvent(s)
 	e.Reason, e.Detail, e.QuietMs = uint32(reason), truncateText(rel.GetDetail()), rel.GetQuietMs()
-	a.recordSessionEvent(s, DeviceDisconnected, e)
-	if a.hasLeftOnPurpose(s, reason, int64(e.QuietMs)) {
-		a.devices.departures++
+	dt.recordSessionEvent(s, DeviceDisconnected, e)
+	if dt.hasLeftOnPurpose(s, reason, int64(e.QuietMs)) {
+		dt.departures++
 	} else if reason == ReasonKeepAlive || reason == ReasonStalled || reason == ReasonNetworkError {
-		a.devices.timeouts, a.devices.lastQuietMs = a.devices.timeouts+1, int64(e.QuietMs)
+		dt.timeouts, dt.lastQuietMs = dt.timeouts+1, int64(e.QuietMs)
 	}
-	if id, has := a.deviceIDOf(s); has && (!s.countsForUser || a.devices.userConnections[s.rec.User] == 1) {
-		a.markDeviceOffline(id, e, s.rec.TokenRoles)
+	if id, has := dt.deviceIDOf(s); has && (!s.countsForUser || dt.userConnections[s.rec.User] == 1) {
+		dt.markDeviceOffline(id, e, s.rec.TokenRoles)
 	}
 }
 
-func (a *applier) recordSubsEvent(s *sess, kind DeviceEventKind, subs []*sub) {
-	if !a.hasTimeline(s) || len(subs) == 0 {
+func (dt *deviceTable) recordSubsEvent(s *sess, kind DeviceEventKind, subs []*sub) {
+	if !dt.hasTimeline(s) || len(subs) == 0 {
 		return
 	}
 	e := new(logpb.DeviceEvent)
 	for _, n := range subs {
 		e.Subscriptions = append(e.Subscriptions, n.toDeviceProto())
 	}
-	a.recordSessionEvent(s, kind, e)
+	dt.recordSessionEvent(s, kind, e)
 }
 
-func (a *applier) recordSubscribe(s *sess, c *logpb.Subscribe) {
+func (dt *deviceTable) recordSubscribe(s *sess, c *logpb.Subscribe) {
 	filters := make([]string, len(c.Subscriptions))
 	for i, n := range c.Subscriptions {
 		filters[i] = n.Filter
 	}
-	a.recordSubsEvent(s, DeviceSubscribed, s.findSubscriptions(filters))
+	dt.recordSubsEvent(s, DeviceSubscribed, s.findSubscriptions(filters))
 }
 
 func (s *sess) findSubscriptions(filters []string) (found []*sub) {
@@ -193,42 +186,42 @@ func withSessionSubs(e *logpb.DeviceEvent, s *sess) *logpb.DeviceEvent {
 }
 
 // recordSessionEnd appends a timeline event before s is deleted, if s is persistent or has subscriptions.
-func (a *applier) recordSessionEnd(s *sess, cause SessionEndCause) {
-	if a.hasTimeline(s) && (s.rec.Expiry > 0 || s.subSet().count > 0) {
-		a.recordSessionEvent(s, DeviceSessionEnded, withSessionSubs(&logpb.DeviceEvent{Reason: uint32(cause)}, s))
+func (dt *deviceTable) recordSessionEnd(s *sess, cause SessionEndCause) {
+	if dt.hasTimeline(s) && (s.rec.Expiry > 0 || s.subSet().count > 0) {
+		dt.recordSessionEvent(s, DeviceSessionEnded, withSessionSubs(&logpb.DeviceEvent{Reason: uint32(cause)}, s))
 	}
 }
 
 // recordTrim appends a timeline event if a queue trim has moved the cursor of s beyond from.
-func (a *applier) recordTrim(s *sess, from session.Pos, reason uint32) {
+func (dt *deviceTable) recordTrim(s *sess, from session.Pos, reason uint32) {
 	if s.cursorPos() > from {
-		a.recordSessionEvent(s, DeviceTrimmed, &logpb.DeviceEvent{Reason: reason, From: uint64(from), To: uint64(s.cursorPos())})
+		dt.recordSessionEvent(s, DeviceTrimmed, &logpb.DeviceEvent{Reason: reason, From: uint64(from), To: uint64(s.cursorPos())})
 	}
 }
 
 // recordTrimAll records a trim of every queue as one timeline event, however many sessions there are.
-func (a *applier) recordTrimAll(to session.Pos, reason uint32) {
-	if a.reached >= LevelHistory {
-		a.appendDeviceEvent(AllClients, DeviceTrimmed, &logpb.DeviceEvent{Reason: reason, To: uint64(to)})
+func (dt *deviceTable) recordTrimAll(to session.Pos, reason uint32) {
+	if dt.reached >= LevelHistory {
+		dt.appendDeviceEvent(AllClients, DeviceTrimmed, &logpb.DeviceEvent{Reason: reason, To: uint64(to)})
 	}
 }
 
 // recordExistingSession adds a timeline event and a device record for an imported or pre-timeline session.
-func (a *applier) recordExistingSession(s *sess) {
-	if !a.hasTimeline(s) {
+func (dt *deviceTable) recordExistingSession(s *sess) {
+	if !dt.hasTimeline(s) {
 		return
 	}
-	e := a.newConnectionEvent(s)
-	a.recordSessionEvent(s, DeviceExisting, withSessionSubs(e, s))
-	a.createDeviceForSession(s.client, e)
+	e := dt.newConnectionEvent(s)
+	dt.recordSessionEvent(s, DeviceExisting, withSessionSubs(e, s))
+	dt.createDeviceForSession(s.client, e)
 	if s.rec.Epoch != 0 {
-		a.setUserLastConnect(s.rec.User, e.Since)
+		dt.setUserLastConnect(s.rec.User, e.Since)
 	}
 }
 
 // startDeviceTimeline records the sessions that exist when the cluster reaches LevelHistory.
 func (a *applier) startDeviceTimeline() {
 	for _, client := range sortedKeys(scan(a.state, a.sessions)) {
-		a.recordExistingSession(a.sessions[client])
+		a.devices.recordExistingSession(a.sessions[client])
 	}
 }

@@ -138,39 +138,39 @@ func hasRole(u auth.User, tokenRoles []string, role string) bool {
 const UserDevicePrefix = "$user/"
 
 // deviceIDOf returns the ID of the device record that describes the connection of s, if there is to be one.
-func (a *applier) deviceIDOf(s *sess) (id string, has bool) {
+func (dt *deviceTable) deviceIDOf(s *sess) (id string, has bool) {
 	if !s.countsForUser {
-		return s.client, a.tenants.HasDeviceRecord(s.client)
+		return s.client, dt.tenants.HasDeviceRecord(s.client)
 	}
-	if a.level < LevelV040 {
+	if dt.level < LevelV040 {
 		return "", false
 	}
-	u, _ := a.policy.User(s.rec.User)
-	watched := slices.ContainsFunc(a.devices.watched, func(w WatchedRole) bool {
-		return w.Role == AnyRole && a.level >= LevelV060 || hasRole(u, s.rec.TokenRoles, w.Role)
+	u, _ := dt.objects.policy.User(s.rec.User)
+	watched := slices.ContainsFunc(dt.watched, func(w WatchedRole) bool {
+		return w.Role == AnyRole && dt.level >= LevelV060 || hasRole(u, s.rec.TokenRoles, w.Role)
 	})
 	id = UserDevicePrefix + s.rec.User
-	return id, watched || a.findDevice(id) != nil
+	return id, watched || dt.findDevice(id) != nil
 }
 
 // countUserConnection updates userConnections after s has gained or lost a connection.
-func (st *state) countUserConnection(s *sess) {
-	st.setUserConnection(s, s.rec.Owner != "" && s.rec.User != "" && !st.tenants.HasDeviceRecord(s.client))
+func (dt *deviceTable) countUserConnection(s *sess) {
+	dt.setUserConnection(s, s.rec.Owner != "" && s.rec.User != "" && !dt.tenants.HasDeviceRecord(s.client))
 }
 
 // setUserConnection sets whether s counts in the userConnections of its user.
-func (st *state) setUserConnection(s *sess, counts bool) {
-	x, user := &st.devices, s.rec.User
+func (dt *deviceTable) setUserConnection(s *sess, counts bool) {
+	user := s.rec.User
 	switch {
 	case counts == s.countsForUser:
-	case counts && x.userConnections == nil:
-		x.userConnections = map[string]int{user: 1}
+	case counts && dt.userConnections == nil:
+		dt.userConnections = map[string]int{user: 1}
 	case counts:
-		x.userConnections[user]++
-	case x.userConnections[user] == 1:
-		delete(x.userConnections, user)
+		dt.userConnections[user]++
+	case dt.userConnections[user] == 1:
+		delete(dt.userConnections, user)
 	default:
-		x.userConnections[user]--
+		dt.userConnections[user]--
 	}
 	s.countsForUser = counts
 }
@@ -179,11 +179,11 @@ func (st *state) setUserConnection(s *sess, counts bool) {
 func (d Device) MayBeEvictedEarly() bool { return evictionClass(d.Device) != classReconnected }
 
 // applyDeviceKeep moves records to the class that never expires. The leader chooses them.
-func (a *applier) applyDeviceKeep(c *logpb.DeviceKeep) {
+func (dt *deviceTable) applyDeviceKeep(c *logpb.DeviceKeep) {
 	for _, client := range c.Clients {
-		if d := a.takeDevice(client); d != nil {
+		if d := dt.takeDevice(client); d != nil {
 			d.Kept = true
-			a.putDevice(client, d)
+			dt.putDevice(client, d)
 		}
 	}
 }
@@ -208,8 +208,8 @@ const (
 )
 
 // hasLeftOnPurpose reports whether the client of s, whose connection has just ended, is not expected back at once.
-func (a *applier) hasLeftOnPurpose(s *sess, reason DisconnectReason, quietMs int64) bool {
-	inUse := a.now - s.rec.Since
+func (dt *deviceTable) hasLeftOnPurpose(s *sess, reason DisconnectReason, quietMs int64) bool {
+	inUse := dt.now - s.rec.Since
 	switch reason {
 	case ReasonKeepAlive:
 		inUse -= quietMs

@@ -30,7 +30,7 @@ func goldenIdentity(r *tape) {
 	}}})
 	rule := &logpb.Rule{Allow: true, Action: 1, Filter: "of/%{cert.ou}/#"}
 	admin(&logpb.Item{Kind: &logpb.Item_AclPut{AclPut: &logpb.AclPut{Subject: "user:limited", Rules: []*logpb.Rule{rule}}}})
-	replace := &logpb.AclReplace{Version: r.store.state.latestACLVersion(), Acls: []*logpb.AclPut{{Subject: "user:limited"}, {Subject: "role:new", Rules: []*logpb.Rule{rule}}}}
+	replace := &logpb.AclReplace{Version: r.store.state.objects.latestACLVersion(), Acls: []*logpb.AclPut{{Subject: "user:limited"}, {Subject: "role:new", Rules: []*logpb.Rule{rule}}}}
 	for range 2 { // the second time is too late
 		admin(&logpb.Item{Kind: &logpb.Item_AclReplace{AclReplace: replace}})
 	}

@@ -151,19 +151,19 @@ func CheckHistories(all []*logpb.HistoryPut) error {
 }
 
 // checkHistoryChanges returns a refusal if the puts and removals cannot be applied together.
-func (a *applier) checkHistoryChanges(puts []*logpb.HistoryPut, removed []string) error {
+func (ht *historyTable) checkHistoryChanges(puts []*logpb.HistoryPut, removed []string) error {
 	var all []*logpb.HistoryPut
-	for _, h := range a.histories {
+	for _, h := range ht.list {
 		if !slices.Contains(removed, h.Name) && !slices.ContainsFunc(puts, func(p *logpb.HistoryPut) bool { return p.Name == h.Name }) {
 			all = append(all, h.Put())
 		}
 	}
 	for _, put := range puts {
-		old := findHistory(a.histories, put.Name)
+		old := findHistory(ht.list, put.Name)
 		if put.Version != nil && (old == nil && *put.Version != 0 || old != nil && *put.Version != uint64(old.Version)) {
 			return refused(fault.HistoryChanged, put.Name)
 		}
-		if old != nil && len(a.previousFilters(old, put, 0)) > maxPreviousFilters {
+		if old != nil && len(ht.previousFilters(old, put, 0)) > maxPreviousFilters {
 			return refused(fault.HistoryNeedsTrim, put.Name, maxPreviousFilters)
 		}
 	}
@@ -173,19 +173,19 @@ func (a *applier) checkHistoryChanges(puts []*logpb.HistoryPut, removed []string
 	return nil
 }
 
-func (a *applier) applyHistoryPut(c *logpb.HistoryPut, at session.Pos) error {
-	err := a.checkHistoryChanges([]*logpb.HistoryPut{c}, nil)
+func (ht *historyTable) applyHistoryPut(c *logpb.HistoryPut, at session.Pos) error {
+	err := ht.checkHistoryChanges([]*logpb.HistoryPut{c}, nil)
 	if err == nil {
-		a.storeHistory(c, at)
+		ht.storeHistory(c, at)
 	}
 	return err
 }
 
 // storeHistory creates or updates a history and enforces its limits. checkHistoryChanges must have passed.
-func (a *applier) storeHistory(c *logpb.HistoryPut, at session.Pos) {
-	old := findHistory(a.histories, c.Name)
+func (ht *historyTable) storeHistory(c *logpb.HistoryPut, at session.Pos) {
+	old := findHistory(ht.list, c.Name)
 	if old == nil {
-		old = &History{Messages: StreamID(at) << 1, Created: a.wallTime()}
+		old = &History{Messages: StreamID(at) << 1, Created: ht.wallTime()}
 	} else if old.Is(c) {
 		return
 	}
@@ -199,27 +199,27 @@ func (a *applier) storeHistory(c *logpb.HistoryPut, at session.Pos) {
 		}
 	}
 	for _, filter := range sortedUniqueFilters(c) {
-		f := HistoryFilter{Filter: filter, Since: at, SinceTime: a.wallTime()}
+		f := HistoryFilter{Filter: filter, Since: at, SinceTime: ht.wallTime()}
 		if i := slices.IndexFunc(old.Filters, func(f HistoryFilter) bool { return f.Filter == filter }); i >= 0 {
 			f = old.Filters[i]
 		}
 		rec.Filters = append(rec.Filters, f.toProto())
 	}
-	for _, f := range a.previousFilters(old, c, at) {
+	for _, f := range ht.previousFilters(old, c, at) {
 		rec.Former = append(rec.Former, f.toProto())
 	}
-	a.setProto(namedKey(keyHistory, c.Name), rec)
-	s := a.setHistory(rec)
-	a.indexHistories()
-	a.fitTopicTimes(s, old.ExpectEvery, c)
-	a.enforceStreamSize(s.receipts)
-	a.enforceStreamSize(s)
-	a.expireStreams()
+	ht.batch.setProto(namedKey(keyHistory, c.Name), rec)
+	s := ht.setHistory(rec)
+	ht.indexHistories()
+	ht.fitTopicTimes(s, old.ExpectEvery, c)
+	ht.enforceStreamSize(s.receipts)
+	ht.enforceStreamSize(s)
+	ht.expireStreams()
 }
 
 // previousFilters returns what History.Former is after put: removed filters whose messages h may still hold.
-func (st *state) previousFilters(h *History, put *logpb.HistoryPut, at session.Pos) (previous []HistoryFilter) {
-	s := st.streams.byID[h.Messages]
+func (ht *historyTable) previousFilters(h *History, put *logpb.HistoryPut, at session.Pos) (previous []HistoryFilter) {
+	s := ht.streams.byID[h.Messages]
 	if s == nil || s.Len() == 0 {
 		return nil
 	}
@@ -249,19 +249,19 @@ func toHistoryFilters(list []*logpb.HistoryFilter) (out []HistoryFilter) {
 }
 
 // setHistory sets a definition in memory and returns its message stream. Call indexHistories afterwards.
-func (st *state) setHistory(rec *logpb.History) *mutableStream {
+func (ht *historyTable) setHistory(rec *logpb.History) *mutableStream {
 	h := &History{
 		Name: rec.Name, Filters: toHistoryFilters(rec.Filters), Former: toHistoryFilters(rec.Former),
 		MaxAge: time.Duration(rec.MaxAge) * time.Millisecond, MaxBytes: rec.MaxBytes, QoS0: !rec.SkipQos0,
 		ReceiptsSince: session.Pos(rec.ReceiptsSince), Messages: StreamID(rec.Id << 1), Receipts: StreamID(rec.Id<<1 | 1),
 		Version: session.Pos(rec.Version), Created: rec.Created, ExpectEvery: time.Duration(rec.ExpectEvery) * time.Millisecond,
 	}
-	st.histories = append(st.historiesWithout(h.Name), h)
-	slices.SortFunc(st.histories, func(a, b *History) int { return strings.Compare(a.Name, b.Name) })
-	s := st.streams.byID[h.Messages]
+	ht.list = append(ht.historiesWithout(h.Name), h)
+	slices.SortFunc(ht.list, func(a, b *History) int { return strings.Compare(a.Name, b.Name) })
+	s := ht.streams.byID[h.Messages]
 	if s == nil {
-		s = st.streams.add(h.Messages, h.Name)
-		s.receipts = st.streams.add(h.Receipts, h.Name)
+		s = ht.streams.add(h.Messages, h.Name)
+		s.receipts = ht.streams.add(h.Receipts, h.Name)
 		s.receipts.messages = s
 	}
 	s.MaxAge, s.MaxBytes, s.receipts.MaxAge, s.receipts.MaxBytes = h.MaxAge, h.MaxBytes, h.MaxAge, h.MaxBytes
@@ -269,39 +269,39 @@ func (st *state) setHistory(rec *logpb.History) *mutableStream {
 }
 
 // historiesWithout returns the other histories in a new slice, because catalogues share the current one.
-func (st *state) historiesWithout(name string) []*History {
-	return slices.DeleteFunc(slices.Clone(st.histories), func(h *History) bool { return h.Name == name })
+func (ht *historyTable) historiesWithout(name string) []*History {
+	return slices.DeleteFunc(slices.Clone(ht.list), func(h *History) bool { return h.Name == name })
 }
 
-func (a *applier) applyHistoryRemove(c *logpb.HistoryRemove) error {
-	h := findHistory(a.histories, c.Name)
+func (ht *historyTable) applyHistoryRemove(c *logpb.HistoryRemove) error {
+	h := findHistory(ht.list, c.Name)
 	if h == nil {
 		return refused(fault.HistoryNotFound, c.Name)
 	}
-	a.forgetTopics(a.streams.byID[h.Messages], func(string) bool { return true })
+	ht.forgetTopics(ht.streams.byID[h.Messages], func(string) bool { return true })
 	for _, id := range []StreamID{h.Messages, h.Receipts} {
-		s := a.streams.byID[id]
+		s := ht.streams.byID[id]
 		for i := range s.Len() {
-			a.discardRecords(s, s.At(i))
+			ht.discardRecords(s, s.At(i))
 		}
-		a.delPrefix(streamKeyPrefix(keySegment, id))
-		a.del(streamKeyPrefix(keyStream, id))
-		delete(a.streams.byID, id)
-		a.streams.list = slices.DeleteFunc(a.streams.list, func(other *mutableStream) bool { return other == s })
+		ht.batch.delPrefix(streamKeyPrefix(keySegment, id))
+		ht.batch.del(streamKeyPrefix(keyStream, id))
+		delete(ht.streams.byID, id)
+		ht.streams.list = slices.DeleteFunc(ht.streams.list, func(other *mutableStream) bool { return other == s })
 	}
-	a.del(namedKey(keyHistory, c.Name))
-	a.disown(Object{KindHistory, c.Name})
-	a.recordHistoryRemoval(h)
-	a.histories = a.historiesWithout(c.Name)
-	a.indexHistories()
+	ht.batch.del(namedKey(keyHistory, c.Name))
+	ht.owners.disown(Object{KindHistory, c.Name})
+	ht.recordHistoryRemoval(h)
+	ht.list = ht.historiesWithout(c.Name)
+	ht.indexHistories()
 	return nil
 }
 
 // indexHistories rebuilds the topic tries and the receipt filters after a definition has changed.
-func (st *state) indexHistories() {
+func (ht *historyTable) indexHistories() {
 	build := func(qos0 bool) *topics.Snapshot[*History] {
 		trie := topics.NewTrie[*History]()
-		for _, h := range st.histories {
+		for _, h := range ht.list {
 			for _, f := range h.Filters {
 				if h.QoS0 || !qos0 {
 					trie.Set(f.Filter, h)
@@ -313,10 +313,10 @@ func (st *state) indexHistories() {
 		}
 		return trie.Load()
 	}
-	st.streams.histories, st.streams.qos0Histories = build(false), build(true)
-	st.streams.version++
-	st.rebuildReceiptFilters()
-	st.streams.markDefinitionsChanged()
+	ht.streams.histories, ht.streams.qos0Histories = build(false), build(true)
+	ht.streams.version++
+	ht.receipts.rebuildReceiptFilters(ht.list)
+	ht.streams.markDefinitionsChanged()
 }
 
 func matchHistory(trie *topics.Snapshot[*History], topic string) *History {
@@ -329,16 +329,16 @@ func matchHistory(trie *topics.Snapshot[*History], topic string) *History {
 	return nil
 }
 
-func (st *state) historyForTopic(topic string) *History {
-	return matchHistory(st.streams.histories, topic)
+func (ht *historyTable) historyForTopic(topic string) *History {
+	return matchHistory(ht.streams.histories, topic)
 }
 
 // updateDeviceStreamLimits copies the age and size limits from the devices.* settings to DeviceStream.
-func (st *state) updateDeviceStreamLimits() {
-	s := st.streams.byID[DeviceStream]
-	if s.MaxAge != st.limits.DeviceMaxAge || s.MaxBytes != st.limits.DeviceMaxBytes {
-		s.MaxAge, s.MaxBytes = st.limits.DeviceMaxAge, st.limits.DeviceMaxBytes
-		st.streams.markDefinitionsChanged()
+func (ht *historyTable) updateDeviceStreamLimits() {
+	s := ht.streams.byID[DeviceStream]
+	if s.MaxAge != ht.limits.DeviceMaxAge || s.MaxBytes != ht.limits.DeviceMaxBytes {
+		s.MaxAge, s.MaxBytes = ht.limits.DeviceMaxAge, ht.limits.DeviceMaxBytes
+		ht.streams.markDefinitionsChanged()
 	}
 }
 
@@ -361,25 +361,25 @@ type removedHistory struct {
 }
 
 // recordHistoryRemoval stores the filters of h as a removedHistory, and emits EventHistoryRemoved.
-func (a *applier) recordHistoryRemoval(h *History) {
-	at := session.At(a.index, a.posOffset)
+func (ht *historyTable) recordHistoryRemoval(h *History) {
+	at := session.At(ht.index, ht.posOffset)
 	rec := &logpb.History{Id: uint64(h.Messages >> 1), Version: uint64(at)}
 	for _, f := range slices.Concat(h.Filters, h.Former) {
 		rec.Filters = append(rec.Filters, &logpb.HistoryFilter{Filter: f.Filter})
 	}
-	a.setProto(streamKeyPrefix(keyRemoval, h.Messages), rec)
-	if a.addRemovedHistory(rec); len(a.streams.removals) > maxRemovedHistories {
-		a.del(streamKeyPrefix(keyRemoval, a.streams.removals[0].id))
-		a.streams.removals = a.streams.removals[1:]
+	ht.batch.setProto(streamKeyPrefix(keyRemoval, h.Messages), rec)
+	if ht.addRemovedHistory(rec); len(ht.streams.removals) > maxRemovedHistories {
+		ht.batch.del(streamKeyPrefix(keyRemoval, ht.streams.removals[0].id))
+		ht.streams.removals = ht.streams.removals[1:]
 	}
-	a.emit(Event{Kind: EventHistoryRemoved, Pos: at})
+	ht.batch.emit(Event{Kind: EventHistoryRemoved, Pos: at})
 }
 
 // addRemovedHistory adds rec to a sorted copy of streams.removals, because catalogues share the old slice.
-func (st *state) addRemovedHistory(rec *logpb.History) {
-	all := append(slices.Clone(st.streams.removals), removedHistory{StreamID(rec.Id << 1), session.Pos(rec.Version), toHistoryFilters(rec.Filters)})
+func (ht *historyTable) addRemovedHistory(rec *logpb.History) {
+	all := append(slices.Clone(ht.streams.removals), removedHistory{StreamID(rec.Id << 1), session.Pos(rec.Version), toHistoryFilters(rec.Filters)})
 	slices.SortFunc(all, func(a, b removedHistory) int { return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.id, b.id)) })
-	st.streams.removals = all
+	ht.streams.removals = all
 }
 
 // LastRemoval returns the position at which a history that overlapped one of the filters was last removed,

@@ -31,23 +31,23 @@ type publisherInfo struct {
 }
 
 // historyForMessage returns the history that records m, or nil. The match is cached in topic.
-func (a *applier) historyForMessage(topic *topics.Topic[topicMatch], m *session.Message, from publisherInfo) *History {
+func (ht *historyTable) historyForMessage(topic *topics.Topic[topicMatch], m *session.Message, from publisherInfo) *History {
 	cached := &topic.Value
-	if cached.historyVersion != a.streams.version {
-		cached.historyVersion, cached.history = a.streams.version, uint8(slices.Index(a.histories, a.historyForTopic(topic.Name))+1)
+	if cached.historyVersion != ht.streams.version {
+		cached.historyVersion, cached.history = ht.streams.version, uint8(slices.Index(ht.list, ht.historyForTopic(topic.Name))+1)
 	}
 	if cached.history == 0 {
 		return nil
 	}
-	if h := a.histories[cached.history-1]; m.QoS > 0 || h.QoS0 || from.will {
+	if h := ht.list[cached.history-1]; m.QoS > 0 || h.QoS0 || from.will {
 		return h
 	}
 	return nil
 }
 
 // recordMessage appends the message of e to its history, if it has one, and sets e.Recorded and e.Time.
-func (a *applier) recordMessage(topic *topics.Topic[topicMatch], e *Event, from publisherInfo) {
-	h := a.historyForMessage(topic, e.Message, from)
+func (ht *historyTable) recordMessage(topic *topics.Topic[topicMatch], e *Event, from publisherInfo) {
+	h := ht.historyForMessage(topic, e.Message, from)
 	if h == nil {
 		return
 	}
@@ -57,13 +57,13 @@ func (a *applier) recordMessage(topic *topics.Topic[topicMatch], e *Event, from 
 		m.Picks = slices.Clone(e.Picks)
 		slices.SortFunc(m.Picks, func(x, y Pick) int { return strings.Compare(x.Subscription.Filter, y.Subscription.Filter) })
 	}
-	a.body = EncodeMessage(a.body[:0], &m)
-	e.Recorded, e.Time = h.Messages, a.appendToStream(h.Messages, e.Pos, m.Topic, a.body).Time
+	ht.body = EncodeMessage(ht.body[:0], &m)
+	e.Recorded, e.Time = h.Messages, ht.appendToStream(h.Messages, e.Pos, m.Topic, ht.body).Time
 	if isSignOfLife := !from.will && (!m.Retain || len(m.Payload) > 0); isSignOfLife && h.ExpectEvery != 0 {
-		a.watchTopic(h, m.Topic)
+		ht.watchTopic(h, m.Topic)
 	}
-	if cap(a.body) > 1<<20 {
-		a.body = nil
+	if cap(ht.body) > 1<<20 {
+		ht.body = nil
 	}
 }
 

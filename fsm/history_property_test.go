@@ -64,7 +64,7 @@ func checkStreams(t testing.TB, store *Store) {
 		if last != s.Last || count != s.Count || size != s.Bytes || inState != uint64(len(records)) {
 			t.Fatalf("stream %+v ends at %s and has %d records of %d bytes, %d of them in the state, where %d are", s, last, count, size, inState, len(records))
 		}
-		if total := store.state.streams.byID[s.ID].bytesWithReceipts(); total > s.MaxBytes {
+		if total := store.state.histories.streams.byID[s.ID].bytesWithReceipts(); total > s.MaxBytes {
 			t.Fatalf("stream %d has %d bytes, and its limit is %d", s.ID, total, s.MaxBytes)
 		}
 		stored += len(records)
@@ -72,7 +72,7 @@ func checkStreams(t testing.TB, store *Store) {
 	if keys := slices.DeleteFunc(historyKeys(t, store), func(line string) bool { return line[1] != keyRecord }); len(keys) != stored {
 		t.Fatalf("%d records are stored, and the catalogue lists %d", len(keys), stored)
 	}
-	if all := &store.state.streams; all.openBytes+all.closedBytes != c.UnsealedBytes() || c.UnsealedBytes() > stallFactor*all.maxOpen {
+	if all := &store.state.histories.streams; all.openBytes+all.closedBytes != c.UnsealedBytes() || c.UnsealedBytes() > stallFactor*all.maxOpen {
 		t.Fatalf("%d bytes are unsealed, and %d + %d are counted", c.UnsealedBytes(), all.openBytes, all.closedBytes)
 	}
 }
@@ -126,7 +126,7 @@ func TestHistoryOfOneLog(t *testing.T) {
 			w.step()
 			r.apply(r.pack("a", operatorMessage(w.topic(), "before"), w.historyItem(), operatorMessage(w.topic(), "after")))
 			recorded = append(recorded, slices.DeleteFunc(r.events, func(e Event) bool { return e.Recorded == 0 })...)
-			if due := r.store.state.streams.nextDue; due <= r.stamp {
+			if due := r.store.state.histories.streams.nextDue; due <= r.stamp {
 				rt.Fatalf("the streams are still due at %d, and it is %d", due, r.stamp)
 			}
 		}

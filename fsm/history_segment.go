@@ -35,72 +35,61 @@ type mutableStream struct {
 	intakes    intakes
 }
 
-// lastAllocatedPos returns the position most recently allocated in the current entry, or else its first.
-func (a *applier) lastAllocatedPos() session.Pos { return session.At(a.index, max(a.posOffset-1, 0)) }
-
-// wallTime returns the wall time of the last applied entry, in ms.
-func (st *state) wallTime() int64 {
-	if n := len(st.wallOffsets); n > 0 {
-		return st.now + st.wallOffsets[n-1].ahead
-	}
-	return st.now
-}
-
 // appendToStream appends a record at a position of the current entry, and enforces the size limits. It copies
 // topic and body. Below LevelHistory, or if there is no such stream, it returns the zero Record.
-func (a *applier) appendToStream(id StreamID, at session.Pos, topic string, body []byte) Record {
-	s := a.streams.byID[id]
-	if s == nil || a.reached < LevelHistory {
+func (ht *historyTable) appendToStream(id StreamID, at session.Pos, topic string, body []byte) Record {
+	s := ht.streams.byID[id]
+	if s == nil || ht.reached < LevelHistory {
 		return Record{}
 	}
-	r := Record{Offset: a.nextOffset(s, at), Time: max(a.wallTime(), s.NotBefore), Topic: topic, Body: body}
+	r := Record{Offset: ht.nextOffset(s, at), Time: max(ht.wallTime(), s.NotBefore), Topic: topic, Body: body}
 	if s.LastTime-r.Time > maxClockStep {
-		a.closeHead(s)
+		ht.closeHead(s)
 	} else {
 		r.Time = max(r.Time, s.LastTime)
 	}
 	head := &s.Head
 	if head.Count == 0 {
-		*head = Segment{Stream: id, State: SegmentOpen, First: r.Offset, FirstTime: r.Time, firstClusterTime: a.now, index: newHeadIndex()}
-		a.streams.lowerNextDue(s.headCloseTime())
+		*head = Segment{Stream: id, State: SegmentOpen, First: r.Offset, FirstTime: r.Time, firstClusterTime: ht.now, index: newHeadIndex()}
+		ht.streams.lowerNextDue(s.headCloseTime())
 	}
-	size := a.putStreamRecord(id, r)
+	size := ht.putStreamRecord(id, r)
 	head.index.add(r, size)
-	head.Last, head.LastTime, head.lastClusterTime = r.Offset, r.Time, a.now
+	head.Last, head.LastTime, head.lastClusterTime = r.Offset, r.Time, ht.now
 	head.Count++
 	head.Bytes += size
 	s.Last, s.LastTime = r.Offset, r.Time
 	s.Appended++
 	s.Count++
 	s.Bytes += size
-	a.streams.openBytes += size
-	a.streams.markDirty(s)
-	a.enforceStreamSize(s)
-	a.limitUnsealedBytes()
+	ht.streams.openBytes += size
+	ht.streams.markDirty(s)
+	ht.enforceStreamSize(s)
+	ht.limitUnsealedBytes()
 	return r
 }
 
 // nextOffset returns the offset for a new record: at, raised to follow s.Last and lie in the current entry.
-func (a *applier) nextOffset(s *mutableStream, at session.Pos) Offset {
+func (ht *historyTable) nextOffset(s *mutableStream, at session.Pos) Offset {
 	// A reader that has seen an entry relies on having all its records.
-	if at = max(at, session.At(a.index, 0)); at <= s.Last.Pos {
+	if at = max(at, session.At(ht.index, 0)); at <= s.Last.Pos {
 		return s.Last.Next()
 	}
 	return Offset{Pos: at}
 }
 
 // enforceStreamSize closes a full head, and drops the oldest segments while the history exceeds MaxBytes.
-func (a *applier) enforceStreamSize(s *mutableStream) {
+func (ht *historyTable) enforceStreamSize(s *mutableStream) {
 	if s.Head.Bytes >= s.MaxBytes/headLimitDivisor {
-		a.closeHead(s)
+		ht.closeHead(s)
 	}
 	if s.messages != nil {
 		s = s.messages
 	}
 	for s.bytesWithReceipts() > s.MaxBytes {
-		if !a.dropOrphanReceipts(s) {
-			a.dropOldestSegment(s)
-			a.dropOrphanReceipts(s)
+		if !ht.dropOrphanReceipts(s) {
+			ht.dropOldestSegment(s)
+			ht.dropOrphanReceipts(s)
 		}
 	}
 }
@@ -114,8 +103,8 @@ func (s *mutableStream) bytesWithReceipts() uint64 {
 
 // limitUnsealedBytes bounds the stream records in Pebble. It closes the largest heads and, if sealing has
 // stalled, turns the oldest closed segments into gaps.
-func (a *applier) limitUnsealedBytes() {
-	all := &a.streams
+func (ht *historyTable) limitUnsealedBytes() {
+	all := &ht.streams
 	for all.openBytes >= min(all.maxOpen, all.fittedOpen) {
 		largest := all.list[0]
 		for _, s := range all.list {
@@ -123,11 +112,11 @@ func (a *applier) limitUnsealedBytes() {
 				largest = s
 			}
 		}
-		a.closeHead(largest)
+		ht.closeHead(largest)
 	}
 	for all.openBytes+all.closedBytes > stallFactor*all.maxOpen {
 		s, i := all.oldestClosedSegment()
-		a.replaceWithGap(s, i, GapStalled)
+		ht.replaceWithGap(s, i, GapStalled)
 	}
 }
 
@@ -142,30 +131,30 @@ func (all *streamSet) oldestClosedSegment() (oldest *mutableStream, index int) {
 }
 
 // closeHead closes the open segment of s, unless it is empty, so that it can be sealed.
-func (a *applier) closeHead(s *mutableStream) {
+func (ht *historyTable) closeHead(s *mutableStream) {
 	if s.Head.Count == 0 {
 		return
 	}
 	seg := s.Head
 	seg.State, s.Head = SegmentClosed, Segment{}
-	a.streams.openBytes -= seg.Bytes
-	a.streams.closedBytes += seg.Bytes
+	ht.streams.openBytes -= seg.Bytes
+	ht.streams.closedBytes += seg.Bytes
 	s.Segments = append(s.Segments, &seg) // readers never look beyond the length that they have
-	a.putSegment(s, &seg)
+	ht.putSegment(s, &seg)
 	if s.messages != nil {
 		// Receipts are dropped only after their messages. With many receivers, the receipts of
 		// one full head of messages could exceed the whole limit.
-		a.closeHead(s.messages)
+		ht.closeHead(s.messages)
 	}
 }
 
-func (a *applier) putSegment(s *mutableStream, seg *Segment) {
-	a.setProto(streamKey(keySegment, s.ID, seg.First), seg.toProto())
-	a.streams.markSegmentsChanged(s)
+func (ht *historyTable) putSegment(s *mutableStream, seg *Segment) {
+	ht.batch.setProto(streamKey(keySegment, s.ID, seg.First), seg.toProto())
+	ht.streams.markSegmentsChanged(s)
 }
 
 // discardRecords subtracts a segment from the totals, and deletes its records from Pebble if they are there.
-func (a *applier) discardRecords(s *mutableStream, seg *Segment) {
+func (ht *historyTable) discardRecords(s *mutableStream, seg *Segment) {
 	if seg.State == SegmentGap {
 		return
 	}
@@ -173,67 +162,67 @@ func (a *applier) discardRecords(s *mutableStream, seg *Segment) {
 	s.Bytes -= seg.Size()
 	switch seg.State {
 	case SegmentOpen:
-		a.streams.openBytes -= seg.Bytes
+		ht.streams.openBytes -= seg.Bytes
 	case SegmentClosed:
-		a.streams.closedBytes -= seg.Bytes
+		ht.streams.closedBytes -= seg.Bytes
 	default:
 		return
 	}
-	a.streams.blockViews()
-	if a.err == nil {
-		a.err = a.other.DeleteRange(streamKey(keyRecord, s.ID, seg.First), streamKey(keyRecord, s.ID, seg.Last.Next()), nil)
+	ht.streams.blockViews()
+	if ht.batch.err == nil {
+		ht.batch.err = ht.batch.other.DeleteRange(streamKey(keyRecord, s.ID, seg.First), streamKey(keyRecord, s.ID, seg.Last.Next()), nil)
 	}
-	a.recordsDeleted = true
+	ht.batch.recordsDeleted = true
 }
 
-func (a *applier) dropOldestSegment(s *mutableStream) {
+func (ht *historyTable) dropOldestSegment(s *mutableStream) {
 	seg := s.At(0)
-	a.discardRecords(s, seg)
+	ht.discardRecords(s, seg)
 	// An earlier segment can have later times. Those in the future are wrong, and are not kept:
 	// they would make every query by time report a gap until then.
-	s.Trimmed, s.TrimmedTime = seg.Last, max(seg.LastTime, min(s.TrimmedTime, max(a.wallTime(), a.now)))
+	s.Trimmed, s.TrimmedTime = seg.Last, max(seg.LastTime, min(s.TrimmedTime, max(ht.wallTime(), ht.now)))
 	switch {
 	case seg.State == SegmentOpen:
 		s.Head = Segment{}
 	case seg.index != nil: // the old array would keep the index alive
-		a.del(streamKey(keySegment, s.ID, seg.First))
+		ht.batch.del(streamKey(keySegment, s.ID, seg.First))
 		s.Segments = slices.Clone(s.Segments[1:])
 	default:
-		a.del(streamKey(keySegment, s.ID, seg.First))
+		ht.batch.del(streamKey(keySegment, s.ID, seg.First))
 		s.Segments = s.Segments[1:]
 	}
-	a.streams.markSegmentsChanged(s)
+	ht.streams.markSegmentsChanged(s)
 }
 
 // dropOrphanReceipts drops the receipt segments that are older than every message of s.
-func (a *applier) dropOrphanReceipts(s *mutableStream) (dropped bool) {
+func (ht *historyTable) dropOrphanReceipts(s *mutableStream) (dropped bool) {
 	r := s.receipts
 	for r != nil && r.Len() > 0 && (s.Len() == 0 || r.At(0).Last.Pos < s.At(0).First.Pos) {
-		a.dropOldestSegment(r)
+		ht.dropOldestSegment(r)
 		dropped = true
 	}
 	return dropped
 }
 
 // replaceWithGap turns closed or sealed segment i into a gap, merged with adjacent gaps of the same reason.
-func (a *applier) replaceWithGap(s *mutableStream, i int, why GapReason) {
+func (ht *historyTable) replaceWithGap(s *mutableStream, i int, why GapReason) {
 	gap := *s.Segments[i]
-	a.discardRecords(s, &gap)
+	ht.discardRecords(s, &gap)
 	s.Lost += gap.Count
 	gap.State, gap.Gap, gap.Digest, gap.FileBytes, gap.index = SegmentGap, why, nil, 0, nil
 	from, to := i, i+1
 	if to < len(s.Segments) && s.Segments[to].Gap == why {
-		a.del(streamKey(keySegment, s.ID, s.Segments[to].First))
+		ht.batch.del(streamKey(keySegment, s.ID, s.Segments[to].First))
 		gap = joinGaps(gap, s.Segments[to])
 		to++
 	}
 	if from > 0 && s.Segments[from-1].Gap == why {
 		from--
-		a.del(streamKey(keySegment, s.ID, gap.First))
+		ht.batch.del(streamKey(keySegment, s.ID, gap.First))
 		gap = joinGaps(*s.Segments[from], &gap)
 	}
 	s.Segments = slices.Concat(s.Segments[:from], []*Segment{&gap}, s.Segments[to:])
-	a.putSegment(s, &gap)
+	ht.putSegment(s, &gap)
 }
 
 func joinGaps(first Segment, next *Segment) Segment {
@@ -268,22 +257,22 @@ func (s *mutableStream) nextDropTime() int64 {
 
 // expireStreams closes and drops the segments that are too old. It changes nothing unless an age limit is
 // exceeded, so the result does not depend on how exact streams.nextDue is.
-func (a *applier) expireStreams() {
-	if a.streams.nextDue > a.now {
+func (ht *historyTable) expireStreams() {
+	if ht.streams.nextDue > ht.now {
 		return
 	}
-	for _, s := range a.streams.list {
-		if s.headCloseTime() <= a.now {
-			a.closeHead(s)
+	for _, s := range ht.streams.list {
+		if s.headCloseTime() <= ht.now {
+			ht.closeHead(s)
 		}
 	}
-	for _, s := range a.streams.list {
-		for s.nextDropTime() <= a.now {
-			a.dropOldestSegment(s)
-			a.dropOrphanReceipts(s)
+	for _, s := range ht.streams.list {
+		for s.nextDropTime() <= ht.now {
+			ht.dropOldestSegment(s)
+			ht.dropOrphanReceipts(s)
 		}
 	}
-	a.streams.recomputeNextDue()
+	ht.streams.recomputeNextDue()
 }
 
 // errSegmentGone refuses a seal or gap command whose segment was already trimmed, sealed or marked as lost.
@@ -302,26 +291,26 @@ func (s *mutableStream) findSegment(first, last *logpb.Offset) int {
 }
 
 // applyHistorySeal marks a closed segment as written to a file, and deletes its records from Pebble.
-func (a *applier) applyHistorySeal(c *logpb.HistorySeal) error {
-	s := a.streams.byID[StreamID(c.Stream)]
+func (ht *historyTable) applyHistorySeal(c *logpb.HistorySeal) error {
+	s := ht.streams.byID[StreamID(c.Stream)]
 	i := s.findSegment(c.First, c.Last)
 	if i < 0 || s.Segments[i].State != SegmentClosed {
 		return errSegmentGone()
 	}
 	seg := *s.Segments[i]
-	a.discardRecords(s, &seg)
+	ht.discardRecords(s, &seg)
 	seg.State, seg.Digest, seg.FileBytes, seg.index = SegmentSealed, c.Digest, c.FileBytes, nil
 	s.Count += seg.Count
 	s.Bytes += seg.FileBytes
 	s.Segments = slices.Clone(s.Segments)
 	s.Segments[i] = &seg
-	a.putSegment(s, &seg)
-	a.enforceStreamSize(s) // a small file can be larger than its records
+	ht.putSegment(s, &seg)
+	ht.enforceStreamSize(s) // a small file can be larger than its records
 	return nil
 }
 
-func (a *applier) applyHistoryGap(c *logpb.HistoryGap) error {
-	s := a.streams.byID[StreamID(c.Stream)]
+func (ht *historyTable) applyHistoryGap(c *logpb.HistoryGap) error {
+	s := ht.streams.byID[StreamID(c.Stream)]
 	i := s.findSegment(c.First, c.Last)
 	if i < 0 || s.Segments[i].State == SegmentGap {
 		return errSegmentGone()
@@ -330,56 +319,56 @@ func (a *applier) applyHistoryGap(c *logpb.HistoryGap) error {
 	if why == 0 {
 		why = GapLost
 	}
-	a.replaceWithGap(s, i, why)
+	ht.replaceWithGap(s, i, why)
 	return nil
 }
 
-func (a *applier) applyHistoryTrim(c *logpb.HistoryTrim) error {
-	s := a.streams.byID[StreamID(c.Stream)]
+func (ht *historyTable) applyHistoryTrim(c *logpb.HistoryTrim) error {
+	s := ht.streams.byID[StreamID(c.Stream)]
 	if s == nil {
 		return refused(fault.HistoryRemoved)
 	}
 	for s.Len() > 0 && (s.At(0).Last.Compare(OffsetOf(c.Through)) <= 0 || s.At(0).LastTime < c.Before) {
-		a.dropOldestSegment(s)
+		ht.dropOldestSegment(s)
 	}
-	a.dropOrphanReceipts(s)
-	if before := min(c.Before, a.wallTime()); before > s.NotBefore {
+	ht.dropOrphanReceipts(s)
+	if before := min(c.Before, ht.wallTime()); before > s.NotBefore {
 		s.NotBefore = before
-		a.streams.markSegmentsChanged(s)
+		ht.streams.markSegmentsChanged(s)
 	}
 	return nil
 }
 
 // markRestoreGaps records as gaps the segments restored without a file, and everything after the backup.
-func (a *applier) markRestoreGaps(hasFile func(*Segment) bool) {
-	for _, s := range a.streams.list {
+func (ht *historyTable) markRestoreGaps(hasFile func(*Segment) bool) {
+	for _, s := range ht.streams.list {
 		for i := len(s.Segments) - 1; i >= 0; i-- {
 			if seg := s.Segments[i]; seg.State == SegmentSealed && (hasFile == nil || !hasFile(seg)) {
-				a.replaceWithGap(s, i, GapNotRestored)
+				ht.replaceWithGap(s, i, GapNotRestored)
 				i = min(i, len(s.Segments))
 			}
 		}
 	}
-	a.appendGapMarkers(GapAfterBackup)
+	ht.appendGapMarkers(GapAfterBackup)
 }
 
 // appendGapMarkers ends each stream in use with a gap, because an unknown number of later records is lost.
-func (a *applier) appendGapMarkers(why GapReason) {
-	if a.reached < LevelHistory {
+func (ht *historyTable) appendGapMarkers(why GapReason) {
+	if ht.reached < LevelHistory {
 		return
 	}
-	for _, s := range a.streams.list {
+	for _, s := range ht.streams.list {
 		if s.Appended == 0 && s.ID.Kind() != StreamMessages {
 			continue
 		}
-		a.closeHead(s)
-		s.Last, s.LastTime = a.nextOffset(s, 0), max(s.LastTime, a.wallTime())
+		ht.closeHead(s)
+		s.Last, s.LastTime = ht.nextOffset(s, 0), max(s.LastTime, ht.wallTime())
 		gap := &Segment{
 			Stream: s.ID, State: SegmentGap, Gap: why, First: s.Last, Last: s.Last,
-			FirstTime: s.LastTime, LastTime: s.LastTime, firstClusterTime: a.now, lastClusterTime: a.now,
+			FirstTime: s.LastTime, LastTime: s.LastTime, firstClusterTime: ht.now, lastClusterTime: ht.now,
 		}
 		s.Segments = append(s.Segments, gap)
-		a.putSegment(s, gap)
+		ht.putSegment(s, gap)
 	}
 }
 

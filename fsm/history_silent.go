@@ -29,8 +29,8 @@ func topicTimeKey(id StreamID, topic string) []byte {
 	return append(streamKeyPrefix(keyTopicTime, id), topic...)
 }
 
-func (st *state) loadTopicTime(k string, stamp uint64) {
-	if s := st.streams.byID[streamIDFromKey([]byte(k))]; s != nil {
+func (ht *historyTable) loadTopicTime(k string, stamp uint64) {
+	if s := ht.streams.byID[streamIDFromKey([]byte(k))]; s != nil {
 		s.setTopicTime(k[8:], int64(stamp))
 	}
 }
@@ -42,21 +42,21 @@ func (s *mutableStream) setTopicTime(topic string, stamp int64) {
 	s.topicTimes[strings.Clone(topic)] = stamp // The topic may refer to a whole Raft log entry.
 }
 
-func (a *applier) storeTopicTime(s *mutableStream, topic string, stamp int64) {
+func (ht *historyTable) storeTopicTime(s *mutableStream, topic string, stamp int64) {
 	s.setTopicTime(topic, stamp)
-	a.set(topicTimeKey(s.ID, topic), uint64Value(uint64(stamp)))
+	ht.batch.set(topicTimeKey(s.ID, topic), uint64Value(uint64(stamp)))
 }
 
 // watchTopic notes that a topic of h has just had a message.
-func (a *applier) watchTopic(h *History, topic string) {
-	s := a.streams.byID[h.Messages]
+func (ht *historyTable) watchTopic(h *History, topic string) {
+	s := ht.streams.byID[h.Messages]
 	switch last, known := s.topicTimes[topic]; {
-	case known && a.now-last <= h.ExpectEvery.Milliseconds()/topicTimeDivisor:
-	case known || len(topic) <= MaxWatchedTopicBytes && a.streams.countWatchedTopics() < MaxWatchedTopics:
-		a.storeTopicTime(s, topic, a.now)
+	case known && ht.now-last <= h.ExpectEvery.Milliseconds()/topicTimeDivisor:
+	case known || len(topic) <= MaxWatchedTopicBytes && ht.streams.countWatchedTopics() < MaxWatchedTopics:
+		ht.storeTopicTime(s, topic, ht.now)
 	default:
-		s.UnwatchedTime = a.wallTime()
-		a.streams.markDirty(s)
+		s.UnwatchedTime = ht.wallTime()
+		ht.streams.markDirty(s)
 	}
 }
 
@@ -68,33 +68,33 @@ func (all *streamSet) countWatchedTopics() (n int) {
 }
 
 // fitTopicTimes adapts the watched topics of s to a new definition of its history. was is the previous interval.
-func (a *applier) fitTopicTimes(s *mutableStream, was time.Duration, put *logpb.HistoryPut) {
-	a.forgetTopics(s, func(topic string) bool {
+func (ht *historyTable) fitTopicTimes(s *mutableStream, was time.Duration, put *logpb.HistoryPut) {
+	ht.forgetTopics(s, func(topic string) bool {
 		return put.ExpectEvery == 0 || !slices.ContainsFunc(put.Filters, func(f string) bool { return topics.Match(f, topic) })
 	})
 	if put.ExpectEvery < was.Milliseconds() {
 		// The times are too coarse for the shorter interval, so each becomes the latest that it can stand for.
 		for topic, stamp := range s.topicTimes {
-			a.storeTopicTime(s, topic, min(stamp+was.Milliseconds()/topicTimeDivisor, a.now))
+			ht.storeTopicTime(s, topic, min(stamp+was.Milliseconds()/topicTimeDivisor, ht.now))
 		}
 	}
 }
 
-func (a *applier) forgetTopics(s *mutableStream, matches func(topic string) bool) {
+func (ht *historyTable) forgetTopics(s *mutableStream, matches func(topic string) bool) {
 	for topic := range s.topicTimes {
 		if matches(topic) {
 			delete(s.topicTimes, topic)
-			a.del(topicTimeKey(s.ID, topic))
+			ht.batch.del(topicTimeKey(s.ID, topic))
 		}
 	}
 }
 
-func (a *applier) applyHistoryForget(c *logpb.HistoryForget) error {
-	s := a.streams.byID[StreamID(c.Stream)]
+func (ht *historyTable) applyHistoryForget(c *logpb.HistoryForget) error {
+	s := ht.streams.byID[StreamID(c.Stream)]
 	if s == nil {
 		return refused(fault.HistoryRemoved)
 	}
-	a.forgetTopics(s, func(topic string) bool { return topics.Match(c.Filter, topic) })
+	ht.forgetTopics(s, func(topic string) bool { return topics.Match(c.Filter, topic) })
 	return nil
 }
 

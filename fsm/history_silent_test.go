@@ -106,7 +106,7 @@ func TestTopicTimesEndWithTheirDefinition(t *testing.T) {
 	}
 	r.expectEvery(time.Minute, "a/#")
 	loaded, err := loadState(r.store.gen.Load().db, "a")
-	if s := loaded.streams.byID[id]; err != nil || len(s.topicTimes) != 1 || s.topicTimes["a/1"] != r.stamp || s.UnwatchedTime != r.stamp {
+	if s := loaded.histories.streams.byID[id]; err != nil || len(s.topicTimes) != 1 || s.topicTimes["a/1"] != r.stamp || s.UnwatchedTime != r.stamp {
 		t.Fatalf("after a restart: %v, %v", s.topicTimes, err)
 	}
 	r.expectEvery(0, "a/#")

@@ -15,6 +15,18 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
+// historyTable holds the definitions of the histories, and all streams.
+type historyTable struct {
+	*common
+	batch   *batch
+	list    []*History // by name; never changed in place
+	streams streamSet
+	body    []byte // a buffer for the body of a record
+
+	owners   interface{ disown(o Object) }
+	receipts interface{ rebuildReceiptFilters(histories []*History) }
+}
+
 // streamSet holds all streams of the state, their totals, and the tries that match topics to histories.
 type streamSet struct {
 	list []*mutableStream // by ID; the first is DeviceStream
@@ -96,23 +108,23 @@ func (all *streamSet) unblockViews() {
 }
 
 // storeStreams writes each stream that the batch has changed, once, and rebuilds the catalogue.
-func (a *applier) storeStreams() {
-	if !a.streams.changed {
+func (ht *historyTable) storeStreams() {
+	if !ht.streams.changed {
 		return
 	}
-	for _, s := range a.streams.list {
+	for _, s := range ht.streams.list {
 		if s.dirty {
-			a.setProto(streamKeyPrefix(keyStream, s.ID), s.toProto())
+			ht.batch.setProto(streamKeyPrefix(keyStream, s.ID), s.toProto())
 			s.dirty = false
 		}
 	}
-	a.rebuildCatalogue()
+	ht.rebuildCatalogue()
 }
 
-func (st *state) rebuildCatalogue() {
-	all := &st.streams
+func (ht *historyTable) rebuildCatalogue() {
+	all := &ht.streams
 	c := &Catalogue{
-		Histories: st.histories, Streams: make([]*Stream, len(all.list)), index: st.applied,
+		Histories: ht.list, Streams: make([]*Stream, len(all.list)), index: ht.applied,
 		removals: all.removals, changed: make(chan struct{}),
 	}
 	for i, s := range all.list {
@@ -125,10 +137,10 @@ func (st *state) rebuildCatalogue() {
 		c.reshaped = make(chan struct{})
 		all.recomputeNextDue()
 	} else {
-		c.reshaped = st.visible.catalogue.reshaped
+		c.reshaped = ht.visible.catalogue.reshaped
 	}
 	all.changed, all.reshaped = false, false
-	st.updateVisible(func(t *visibleState) { t.catalogue, t.recordedQoS0 = c, all.qos0Histories })
+	ht.updateVisible(func(t *visibleState) { t.catalogue, t.recordedQoS0 = c, all.qos0Histories })
 }
 
 // streamKeySize is the length of the key of a record or a segment: kind, stream, position and N.
@@ -160,12 +172,12 @@ func offsetFromKey(k []byte) Offset {
 
 // putStreamRecord adds a record to the batch and returns its size with the key. The value is the time, the
 // length of the topic, the topic and the body.
-func (a *applier) putStreamRecord(id StreamID, r Record) uint64 {
-	if a.records == nil {
-		a.records = a.db.NewBatch()
+func (ht *historyTable) putStreamRecord(id StreamID, r Record) uint64 {
+	if ht.batch.records == nil {
+		ht.batch.records = ht.batch.db.NewBatch()
 	}
 	size := protowire.SizeVarint(uint64(r.Time)) + protowire.SizeBytes(len(r.Topic)) + len(r.Body)
-	op := a.records.SetDeferred(streamKeySize, size)
+	op := ht.batch.records.SetDeferred(streamKeySize, size)
 	putStreamKey(op.Key, keyRecord, id, r.Offset)
 	prefix := protowire.AppendString(protowire.AppendVarint(op.Value[:0], uint64(r.Time)), r.Topic)
 	copy(op.Value[len(prefix):], r.Body)
@@ -218,8 +230,8 @@ func segmentFromProto(id StreamID, r *logpb.Segment) *Segment {
 	}
 }
 
-func (st *state) loadStream(k string, r *logpb.Stream) {
-	s := st.streams.byID[streamIDFromKey([]byte(k))]
+func (ht *historyTable) loadStream(k string, r *logpb.Stream) {
+	s := ht.streams.byID[streamIDFromKey([]byte(k))]
 	if s == nil {
 		return
 	}
@@ -230,15 +242,15 @@ func (st *state) loadStream(k string, r *logpb.Stream) {
 	}
 }
 
-func (st *state) loadSegment(k string, r *logpb.Segment) {
-	if s := st.streams.byID[streamIDFromKey([]byte(k))]; s != nil {
+func (ht *historyTable) loadSegment(k string, r *logpb.Segment) {
+	if s := ht.streams.byID[streamIDFromKey([]byte(k))]; s != nil {
 		s.Segments = append(s.Segments, segmentFromProto(s.ID, r))
 	}
 }
 
 // finishLoadingStreams adds up the loaded segments, and builds the topic indexes and the first catalogue.
-func (st *state) finishLoadingStreams(db pebble.Reader) error {
-	all := &st.streams
+func (ht *historyTable) finishLoadingStreams(db pebble.Reader) error {
+	all := &ht.streams
 	for _, s := range all.list {
 		for i := range s.Len() {
 			seg := s.At(i)
@@ -259,8 +271,8 @@ func (st *state) finishLoadingStreams(db pebble.Reader) error {
 			}
 		}
 	}
-	st.indexHistories()
-	st.rebuildCatalogue()
+	ht.indexHistories()
+	ht.rebuildCatalogue()
 	return nil
 }
 

@@ -68,7 +68,7 @@ func (r *tape) fill(topic string, n int) {
 func (r *tape) appendRaw(id StreamID, topic string, size int) {
 	r.t.Helper()
 	r.index++
-	require.NoError(r.t, r.store.applyWithoutEntry(func(a *applier) { a.appendToStream(id, a.lastAllocatedPos(), topic, make([]byte, size)) }))
+	require.NoError(r.t, r.store.applyWithoutEntry(func(a *applier) { a.histories.appendToStream(id, a.lastAllocatedPos(), topic, make([]byte, size)) }))
 }
 
 // scanUnsealed returns the selected records that the state holds, in the order of the scan.
@@ -192,7 +192,7 @@ func TestHistoryRefusals(t *testing.T) {
 	}
 	refuses(applyItem("o", edit("h0", "fine"), edit("h1", "t2/x")), "overlaps")
 	r.mustApply(applyItem("o", edit("h0", "t1/#"), edit("h1", "t0/#")))
-	if h := r.store.state.historyForTopic("t0/x"); h.Name != "h1" {
+	if h := r.store.state.histories.historyForTopic("t0/x"); h.Name != "h1" {
 		t.Errorf("after swapping the filters, t0/x is recorded in %s", h.Name)
 	}
 }
@@ -374,7 +374,7 @@ func TestReceiptsAreDroppedAfterTheirMessages(t *testing.T) {
 
 // withSmallHeads lowers maxOpenBytes.
 func withSmallHeads(s *Store, bytes uint64) *Store {
-	s.cfg.maxOpenBytes, s.state.streams.maxOpen = bytes, bytes
+	s.cfg.maxOpenBytes, s.state.histories.streams.maxOpen = bytes, bytes
 	return s
 }
 

@@ -34,8 +34,8 @@ func (r *tape) same() {
 	st, err := loadState(r.store.gen.Load().db, "a")
 	require.NoError(r.t, err)
 	if diff := cmp.Diff(
-		[]any{len(r.store.state.bans), r.store.state.banDue, fmt.Sprint(r.store.state.audit), r.store.state.latestACLVersion(), len(r.store.state.aclVersions), r.store.state.secrets, r.store.Bans().Len(), r.store.Reached()},
-		[]any{len(st.bans), st.banDue, fmt.Sprint(st.audit), st.latestACLVersion(), len(st.aclVersions), st.secrets, st.visible.bans.Len(), st.visible.reached},
+		[]any{len(r.store.state.objects.bans), r.store.state.objects.banDue, fmt.Sprint(r.store.state.audit.changes), r.store.state.objects.latestACLVersion(), len(r.store.state.objects.aclVersions), r.store.state.tokens.secrets, r.store.Bans().Len(), r.store.Reached()},
+		[]any{len(st.objects.bans), st.objects.banDue, fmt.Sprint(st.audit.changes), st.objects.latestACLVersion(), len(st.objects.aclVersions), st.tokens.secrets, st.visible.bans.Len(), st.visible.reached},
 	); diff != "" {
 		r.t.Fatalf("read back, the state is another one:\n%s", diff)
 	}
@@ -169,13 +169,13 @@ func TestAclVersions(t *testing.T) {
 		}
 		return r.admin("a", &logpb.Item{Kind: &logpb.Item_AclPut{AclPut: p}, By: by(actor)}).Err
 	}
-	before := r.store.state.latestACLVersion()
+	before := r.store.state.objects.latestACLVersion()
 	for i, filters := range [][]string{{"a"}, {"a", "b"}, {"a", "b"}, {}} {
 		if err := set("root", "user:u", filters...); err != nil {
 			t.Fatal(i, err)
 		}
 	}
-	if n := r.store.state.latestACLVersion() - before; n != 3 {
+	if n := r.store.state.objects.latestACLVersion() - before; n != 3 {
 		t.Errorf("four changes, of which one changed nothing, made %d versions", n)
 	}
 	acls, current := r.store.VersionedACLs()
@@ -202,7 +202,7 @@ func TestAclVersions(t *testing.T) {
 	for i := range maxACLVersions + 5 {
 		require.NoError(t, set("root", "user:u", fmt.Sprint("f", i)))
 	}
-	if v := r.store.Versions(); len(v) != maxACLVersions || v[0].Version != r.store.state.latestACLVersion()-maxACLVersions+1 {
+	if v := r.store.Versions(); len(v) != maxACLVersions || v[0].Version != r.store.state.objects.latestACLVersion()-maxACLVersions+1 {
 		t.Errorf("%d versions are kept", len(v))
 	}
 	r.same()
@@ -231,8 +231,8 @@ func TestLevelIsReached(t *testing.T) {
 	kept := func(records int, version uint64) {
 		t.Helper()
 		r.admin("a", &logpb.Item{Kind: &logpb.Item_AclPut{AclPut: &logpb.AclPut{Subject: "user:x", Rules: []*logpb.Rule{{Allow: true, Action: 1, Filter: fmt.Sprint(r.index)}}}}, By: by("root")})
-		if r.store.state.latestACLVersion() != version || len(r.store.state.audit) != records {
-			t.Errorf("version %d, %d records, want %d and %d", r.store.state.latestACLVersion(), len(r.store.state.audit), version, records)
+		if r.store.state.objects.latestACLVersion() != version || len(r.store.state.audit.changes) != records {
+			t.Errorf("version %d, %d records, want %d and %d", r.store.state.objects.latestACLVersion(), len(r.store.state.audit.changes), version, records)
 		}
 	}
 	r.level = LevelIdentity

@@ -389,7 +389,7 @@ func (a *applier) raiseReachedLevel() {
 	a.setReachedLevel(a.level)
 	a.set([]byte(metaLevel), uint64Value(uint64(a.level)))
 	for _, name := range sortedKeys(a.visible.connectors) {
-		a.ensureLedger(name)
+		a.connectors.ensureLedger(name)
 	}
 	if before < LevelHistory && a.level >= LevelHistory {
 		a.startDeviceTimeline()

@@ -29,16 +29,16 @@ const (
 	KindBan = "ban"
 )
 
-// objectRecords is the part of the state that holds an operator's objects. Connectors, histories and share
-// strategies are not in it, because the publish path reads them.
+// objectRecords is the part of objectTable that other subjects use. Connectors, histories, tenants and share
+// strategies are objects too, but are kept with their own subjects.
 type objectRecords struct {
 	settings map[string]string
 	acls     map[string]*logpb.Acl
 	users    map[string]*logpb.User
 	bans     map[string]*logpb.Ban // by banKey
 	owners   map[Object]string     // which declarative file manages each object
-	tenants  Tenants
-	applies  *logpb.ApplyState // nil before the first; never changed in place
+	policy   *auth.Policy          // built from the users, ACLs and tenants
+	applies  *logpb.ApplyState     // nil before the first; never changed in place
 }
 
 func newObjectRecords() objectRecords {
@@ -48,43 +48,81 @@ func newObjectRecords() objectRecords {
 	}
 }
 
+// objectTable holds the users, ACLs, bans and settings, and applies declarative files.
+type objectTable struct {
+	*common
+	batch *batch
+	objectRecords
+	clientLogins map[string]map[string]*logpb.User // by user and auth.LoginKey
+	answers      map[string]*storedAnswer          // by auth.Grant.Digest
+	formerUsers  map[string]string                 // the tenants of removed users, by user name
+	aclVersions  []*logpb.AclVersion               // the oldest first
+	banDue       int64                             // cluster time at which the first ban expires; 0 for none
+	bansChanged  bool                              // see indexChangedBans
+	// deferPolicy is set during a bulk change, after which the policy of users and ACLs is rebuilt once.
+	deferPolicy bool
+	// inDeclaredFile is set while the commands of mqcluster apply are applied.
+	inDeclaredFile bool
+
+	histories *historyTable
+	tenants   *tenantTable
+	commands  interface {
+		applyAdminCommand(it *logpb.Item, r *Result) error
+	}
+	effects interface {
+		reloadLimits()
+		syncRetainedPresence(previous string)
+		enableQoS0Queues()
+		disableQoS0Queues()
+	}
+	connectors interface {
+		checkNewConnector(name string, existing int) error
+	}
+	devices interface{ deleteUserLastConnect(user string) }
+	tokens  interface{ endLoginsOfUser(old, next *logpb.User) }
+	certs   interface {
+		clientCerts(subject string) (all []*logpb.Cert)
+		revokeCertsOf(subject string)
+	}
+}
+
 // applyObjectCommand applies a command that puts or removes an object.
 func (a *applier) applyObjectCommand(it *logpb.Item, r *Result) error {
 	switch k := it.Kind.(type) {
 	case *logpb.Item_SettingPut:
-		a.applySettingPut(k.SettingPut)
+		a.objects.applySettingPut(k.SettingPut)
 	case *logpb.Item_AclPut:
-		a.applyACLPut(it.By.GetActor(), k.AclPut)
+		a.objects.applyACLPut(it.By.GetActor(), k.AclPut)
 	case *logpb.Item_AclReplace:
-		r.Err = a.applyACLReplace(it.By.GetActor(), k.AclReplace)
+		r.Err = a.objects.applyACLReplace(it.By.GetActor(), k.AclReplace)
 	case *logpb.Item_UserPut:
-		r.Err = a.applyUserPut(it.Tenant, k.UserPut, r)
+		r.Err = a.objects.applyUserPut(it.Tenant, k.UserPut, r)
 	case *logpb.Item_UserRemove:
-		r.Err = a.applyUserRemove(k.UserRemove)
+		r.Err = a.objects.applyUserRemove(k.UserRemove)
 	case *logpb.Item_ConnectorPut:
-		r.Err = a.applyConnectorPut(k.ConnectorPut, r.Pos)
+		r.Err = a.connectors.applyConnectorPut(k.ConnectorPut, r.Pos)
 	case *logpb.Item_ConnectorRemove:
-		r.Err = a.applyConnectorRemove(k.ConnectorRemove)
+		r.Err = a.connectors.applyConnectorRemove(k.ConnectorRemove)
 	case *logpb.Item_HistoryPut:
-		r.Err = a.applyHistoryPut(k.HistoryPut, r.Pos)
+		r.Err = a.histories.applyHistoryPut(k.HistoryPut, r.Pos)
 	case *logpb.Item_HistoryRemove:
-		r.Err = a.applyHistoryRemove(k.HistoryRemove)
+		r.Err = a.histories.applyHistoryRemove(k.HistoryRemove)
 	case *logpb.Item_SharePut:
 		a.applySharePut(k.SharePut)
 	case *logpb.Item_TenantPut:
-		r.Err = a.applyTenantPut(k.TenantPut, r.Pos)
+		r.Err = a.tenants.applyTenantPut(k.TenantPut, r.Pos)
 	case *logpb.Item_TenantSuspend:
-		r.Err = a.applyTenantSuspend(k.TenantSuspend, r.Pos)
+		r.Err = a.tenants.applyTenantSuspend(k.TenantSuspend, r.Pos)
 	case *logpb.Item_TenantRemove:
-		r.Err = a.applyTenantRemove(k.TenantRemove)
+		r.Err = a.tenants.applyTenantRemove(k.TenantRemove)
 	case *logpb.Item_TenantMove:
-		r.Err = a.applyTenantMove(k.TenantMove)
+		r.Err = a.tenants.applyTenantMove(k.TenantMove)
 	case *logpb.Item_TenantUsage:
-		a.applyTenantUsage(k.TenantUsage)
+		a.tenants.applyTenantUsage(k.TenantUsage)
 	case *logpb.Item_BanPut:
-		r.Err = a.applyBanPut(k.BanPut)
+		r.Err = a.objects.applyBanPut(k.BanPut)
 	case *logpb.Item_BanRemove:
-		r.Err = a.applyBanRemove(k.BanRemove)
+		r.Err = a.objects.applyBanRemove(k.BanRemove)
 	default:
 		return errUnknownCommand
 	}
@@ -172,11 +210,11 @@ type Objects struct {
 }
 
 // objects returns all stored objects without copying their maps. The caller holds the apply lock.
-func (st *state) objects() Objects {
+func (ot *objectTable) objects() Objects {
 	return Objects{
-		Settings: st.settings, ACLs: st.acls, Users: st.users, Connectors: st.visible.connectors,
-		Catalogue: st.visible.catalogue, Owners: st.owners, Policy: st.policy, ACLVersion: st.latestACLVersion(),
-		Shares: st.visible.shareStrategies, Applies: st.applies, bans: st.bans, histories: st.histories, Tenants: st.tenants,
+		Settings: ot.settings, ACLs: ot.acls, Users: ot.users, Connectors: ot.visible.connectors,
+		Catalogue: ot.visible.catalogue, Owners: ot.owners, Policy: ot.policy, ACLVersion: ot.latestACLVersion(),
+		Shares: ot.visible.shareStrategies, Applies: ot.applies, bans: ot.bans, histories: ot.histories.list, Tenants: ot.tenants.Tenants,
 	}
 }
 
@@ -184,7 +222,7 @@ func (st *state) objects() Objects {
 func (s *Store) Objects() Objects {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	o := s.state.objects()
+	o := s.state.objects.objects()
 	o.Settings, o.ACLs, o.Users = maps.Clone(o.Settings), maps.Clone(o.ACLs), maps.Clone(o.Users)
 	o.Owners, o.bans = maps.Clone(o.Owners), maps.Clone(o.bans)
 	return o
@@ -195,7 +233,7 @@ func (s *Store) Objects() Objects {
 func (s *Store) ObjectsFor(one Object) Objects {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	o := s.state.objects()
+	o := s.state.objects.objects()
 	o.Settings, o.ACLs, o.Users = maps.Clone(o.Settings), cloneEntry(o.ACLs, one.Name), cloneEntry(o.Users, one.Name)
 	o.Owners, o.bans = cloneEntry(o.Owners, one), cloneEntry(o.bans, strings.Replace(one.Name, " ", banKeySeparator, 1))
 	return o

@@ -20,39 +20,39 @@ const (
 
 func aclVersionKey(n uint64) []byte { return binary.BigEndian.AppendUint64([]byte{keyACLVersion}, n) }
 
-func (a *applier) applyACLPut(actor string, c *logpb.AclPut) {
-	a.recordACLVersion(actor, a.setACLs(c))
-	a.emit(Event{Kind: EventPolicy})
+func (ot *objectTable) applyACLPut(actor string, c *logpb.AclPut) {
+	ot.recordACLVersion(actor, ot.setACLs(c))
+	ot.batch.emit(Event{Kind: EventPolicy})
 }
 
 // applyACLReplace replaces the rules of several subjects, unless any ACL changed since the proposer read them.
-func (a *applier) applyACLReplace(actor string, c *logpb.AclReplace) error {
-	if c.Version != a.latestACLVersion() {
-		return refused(fault.ACLChanged, a.latestACLVersion())
+func (ot *objectTable) applyACLReplace(actor string, c *logpb.AclReplace) error {
+	if c.Version != ot.latestACLVersion() {
+		return refused(fault.ACLChanged, ot.latestACLVersion())
 	}
-	a.recordACLVersion(actor, a.setACLs(c.Acls...))
-	a.emit(Event{Kind: EventPolicy})
+	ot.recordACLVersion(actor, ot.setACLs(c.Acls...))
+	ot.batch.emit(Event{Kind: EventPolicy})
 	return nil
 }
 
 // setACLs replaces the rules of each subject and returns the changes. A put without rules deletes the ACL.
-func (a *applier) setACLs(puts ...*logpb.AclPut) (changes []*logpb.AclChange) {
+func (ot *objectTable) setACLs(puts ...*logpb.AclPut) (changes []*logpb.AclChange) {
 	for _, c := range puts {
-		before := a.acls[c.Subject].GetRules()
+		before := ot.acls[c.Subject].GetRules()
 		rec := &logpb.Acl{Subject: c.Subject, Rules: c.Rules}
 		if len(c.Rules) == 0 {
-			delete(a.acls, c.Subject)
-			a.del(namedKey(keyACL, c.Subject))
-			a.disown(Object{KindACL, c.Subject})
+			delete(ot.acls, c.Subject)
+			ot.batch.del(namedKey(keyACL, c.Subject))
+			ot.disown(Object{KindACL, c.Subject})
 		} else {
-			a.acls[c.Subject] = rec
-			a.setProto(namedKey(keyACL, c.Subject), rec)
+			ot.acls[c.Subject] = rec
+			ot.batch.setProto(namedKey(keyACL, c.Subject), rec)
 		}
-		if !a.deferPolicy {
-			a.policy = a.policy.WithACL(aclOf(rec))
+		if !ot.deferPolicy {
+			ot.policy = ot.policy.WithACL(aclOf(rec))
 		}
 		if tenant, _ := tenancy.SplitSubject(c.Subject); tenant != "" {
-			a.countTenantRules(c.Subject, countRules(c.Rules)-countRules(before))
+			ot.tenants.countTenantRules(c.Subject, countRules(c.Rules)-countRules(before))
 			continue // A tenant's changes would displace the park's versions, and a rollback would undo them.
 		}
 		if !slices.EqualFunc(before, c.Rules, func(x, y *logpb.Rule) bool { return proto.Equal(x, y) }) {
@@ -62,54 +62,54 @@ func (a *applier) setACLs(puts ...*logpb.AclPut) (changes []*logpb.AclChange) {
 	return changes
 }
 
-func (st *state) latestACLVersion() uint64 {
-	if len(st.aclVersions) == 0 {
+func (ot *objectTable) latestACLVersion() uint64 {
+	if len(ot.aclVersions) == 0 {
 		return 0
 	}
-	return st.aclVersions[len(st.aclVersions)-1].Version
+	return ot.aclVersions[len(ot.aclVersions)-1].Version
 }
 
-func (a *applier) recordACLVersion(actor string, changes []*logpb.AclChange) {
-	if len(changes) == 0 || a.reached < LevelIdentity {
+func (ot *objectTable) recordACLVersion(actor string, changes []*logpb.AclChange) {
+	if len(changes) == 0 || ot.reached < LevelIdentity {
 		return // An older member stores no ACL versions, so the states would diverge.
 	}
-	a.storeACLVersion(&logpb.AclVersion{Version: a.latestACLVersion() + 1, Stamp: a.now, Actor: actor, Changes: changes})
+	ot.storeACLVersion(&logpb.AclVersion{Version: ot.latestACLVersion() + 1, Stamp: ot.now, Actor: actor, Changes: changes})
 }
 
 // storeACLVersion appends v to the ACL versions, and deletes the oldest ones beyond the limits.
-func (a *applier) storeACLVersion(v *logpb.AclVersion) {
-	a.setProto(aclVersionKey(v.Version), v)
-	a.aclVersions = append(a.aclVersions, v)
-	size, first := 0, len(a.aclVersions)-1
+func (ot *objectTable) storeACLVersion(v *logpb.AclVersion) {
+	ot.batch.setProto(aclVersionKey(v.Version), v)
+	ot.aclVersions = append(ot.aclVersions, v)
+	size, first := 0, len(ot.aclVersions)-1
 	for ; first >= 0; first-- {
-		size += proto.Size(a.aclVersions[first])
-		if len(a.aclVersions)-first > maxACLVersions || size > maxACLVersionBytes {
+		size += proto.Size(ot.aclVersions[first])
+		if len(ot.aclVersions)-first > maxACLVersions || size > maxACLVersionBytes {
 			break
 		}
 	}
-	first = min(first+1, len(a.aclVersions)-1)
-	for _, old := range a.aclVersions[:first] {
-		a.del(aclVersionKey(old.Version))
+	first = min(first+1, len(ot.aclVersions)-1)
+	for _, old := range ot.aclVersions[:first] {
+		ot.batch.del(aclVersionKey(old.Version))
 	}
-	a.aclVersions = slices.Clone(a.aclVersions[first:])
+	ot.aclVersions = slices.Clone(ot.aclVersions[first:])
 }
 
 // Versions returns the recent changes to the ACLs, oldest first. The records are read-only.
 func (s *Store) Versions() []*logpb.AclVersion {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.Clone(s.state.aclVersions)
+	return slices.Clone(s.state.objects.aclVersions)
 }
 
 // VersionedACLs returns all ACLs, sorted by subject, and the number of the last change to any of them.
 func (s *Store) VersionedACLs() ([]*logpb.Acl, uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := make([]*logpb.Acl, 0, len(s.state.acls))
-	for _, k := range sortedKeys(s.state.acls) {
-		out = append(out, s.state.acls[k])
+	out := make([]*logpb.Acl, 0, len(s.state.objects.acls))
+	for _, k := range sortedKeys(s.state.objects.acls) {
+		out = append(out, s.state.objects.acls[k])
 	}
-	return out, s.state.latestACLVersion()
+	return out, s.state.objects.latestACLVersion()
 }
 
 // RuleRecords converts ACL rules to their protobuf form in the Raft log.

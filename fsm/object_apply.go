@@ -19,10 +19,10 @@ import (
 func (o Object) ownerKey() []byte { return namedKey(keyOwner, o.Kind+"\x00"+o.Name) }
 
 // disown forgets which declarative file manages a removed object, so that a later one of its name is unmanaged.
-func (a *applier) disown(o Object) {
-	if _, owned := a.owners[o]; owned {
-		delete(a.owners, o)
-		a.del(o.ownerKey())
+func (ot *objectTable) disown(o Object) {
+	if _, owned := ot.owners[o]; owned {
+		delete(ot.owners, o)
+		ot.batch.del(o.ownerKey())
 	}
 }
 
@@ -31,22 +31,22 @@ func (a *applier) disown(o Object) {
 const minBulkChanges = 1000
 
 // applyDeclaredFile makes all the changes of a run of "mqcluster apply", or none, with the refusal in r.Err.
-func (a *applier) applyDeclaredFile(actor string, c *logpb.Apply, r *Result) error {
-	if err := a.checkDeclaredFile(c); errors.Is(err, ErrRefused) {
+func (ot *objectTable) applyDeclaredFile(actor string, c *logpb.Apply, r *Result) error {
+	if err := ot.checkDeclaredFile(c); errors.Is(err, ErrRefused) {
 		r.Err = err
 		return nil
 	} else if err != nil {
 		return err
 	}
-	a.recordApply(c)
-	a.inDeclaredFile = true
-	defer func() { a.inDeclaredFile = false }()
-	a.beginBulkChange(len(c.Changes))
+	ot.recordApply(c)
+	ot.inDeclaredFile = true
+	defer func() { ot.inDeclaredFile = false }()
+	ot.beginBulkChange(len(c.Changes))
 	var acls []*logpb.AclPut
 	for _, change := range c.Changes {
 		if o := (Object{change.Kind, change.Name}); change.Own {
-			a.owners[o] = c.Owner
-			a.set(o.ownerKey(), []byte(c.Owner))
+			ot.owners[o] = c.Owner
+			ot.batch.set(o.ownerKey(), []byte(c.Owner))
 		}
 		for _, it := range change.Items {
 			if put := it.GetAclPut(); put != nil {
@@ -54,14 +54,14 @@ func (a *applier) applyDeclaredFile(actor string, c *logpb.Apply, r *Result) err
 				continue
 			}
 			if put := it.GetHistoryPut(); put != nil {
-				a.storeHistory(put, a.takePos()) // Checked together, so a filter can move between histories.
+				ot.histories.storeHistory(put, ot.takePos()) // Checked together, so a filter can move between histories.
 				continue
 			}
 			one := Result{Pos: r.Pos}
 			if change.Kind != KindUser { // A file can have more users than an entry has positions.
-				one.Pos = a.takePos()
+				one.Pos = ot.takePos()
 			}
-			if err := a.applyAdminCommand(it, &one); err != nil {
+			if err := ot.commands.applyAdminCommand(it, &one); err != nil {
 				return err
 			}
 			if r.Err == nil {
@@ -69,35 +69,35 @@ func (a *applier) applyDeclaredFile(actor string, c *logpb.Apply, r *Result) err
 			}
 		}
 	}
-	a.recordACLVersion(actor, a.setACLs(acls...))
-	a.endBulkChange()
+	ot.recordACLVersion(actor, ot.setACLs(acls...))
+	ot.endBulkChange()
 	return nil
 }
 
 // beginBulkChange precedes this many changes of users and ACLs. If they are many, only endBulkChange updates the policy.
-func (a *applier) beginBulkChange(changes int) {
-	a.deferPolicy = changes >= max(minBulkChanges, (len(a.users)+len(a.acls))/25)
+func (ot *objectTable) beginBulkChange(changes int) {
+	ot.deferPolicy = changes >= max(minBulkChanges, (len(ot.users)+len(ot.acls))/25)
 }
 
-func (a *applier) endBulkChange() {
-	if a.deferPolicy {
-		a.policy, a.deferPolicy = a.buildPolicy(a.policy.Version()+1), false
+func (ot *objectTable) endBulkChange() {
+	if ot.deferPolicy {
+		ot.policy, ot.deferPolicy = ot.buildPolicy(ot.policy.Version()+1), false
 	}
-	a.emit(Event{Kind: EventPolicy})
+	ot.batch.emit(Event{Kind: EventPolicy})
 }
 
-func (st *state) buildPolicy(version uint64) *auth.Policy {
-	p := auth.NewPolicy(version, mapValues(st.users, userOf), mapValues(st.acls, aclOf))
-	p = p.WithClientLogins(st.eachClientLogin).WithFormerUsers(st.formerUsers)
-	return p.WithSparkplugAware(st.limits.SparkplugAware).WithTenants(st.tenants.forPolicy())
+func (ot *objectTable) buildPolicy(version uint64) *auth.Policy {
+	p := auth.NewPolicy(version, mapValues(ot.users, userOf), mapValues(ot.acls, aclOf))
+	p = p.WithClientLogins(ot.eachClientLogin).WithFormerUsers(ot.formerUsers)
+	return p.WithSparkplugAware(ot.limits.SparkplugAware).WithTenants(ot.tenants.forPolicy())
 }
 
 // checkDeclaredFile returns an error if any change in c would be refused. It changes nothing.
-func (a *applier) checkDeclaredFile(c *logpb.Apply) error {
-	if err := a.checkApplyVersion(c); err != nil {
+func (ot *objectTable) checkDeclaredFile(c *logpb.Apply) error {
+	if err := ot.checkApplyVersion(c); err != nil {
 		return err
 	}
-	connectors := len(a.visible.connectors)
+	connectors := len(ot.visible.connectors)
 	var histories []*logpb.HistoryPut
 	var removedHistories []string
 	for _, change := range c.Changes {
@@ -105,12 +105,12 @@ func (a *applier) checkDeclaredFile(c *logpb.Apply) error {
 		if objectVersions[o.Kind] == nil {
 			return errUnknownCommand
 		}
-		version := a.objects().Version(o)
+		version := ot.objects().Version(o)
 		if change.Version != "" && change.Version != version {
 			return errEditConflict(o)
 		}
 		exists := version != ""
-		if exists != change.Exists || a.owners[o] != change.Owner {
+		if exists != change.Exists || ot.owners[o] != change.Owner {
 			return refused(fault.ApplyConflict, o.Kind, o.Name)
 		}
 		for _, it := range change.Items {
@@ -122,14 +122,14 @@ func (a *applier) checkDeclaredFile(c *logpb.Apply) error {
 			case it.GetConnectorRemove() != nil:
 				connectors--
 			case it.GetConnectorPut() != nil && !exists:
-				if err := a.checkNewConnector(o.Name, connectors); err != nil {
+				if err := ot.connectors.checkNewConnector(o.Name, connectors); err != nil {
 					return err
 				}
 				connectors++
 			}
 		}
 	}
-	return a.checkHistoryChanges(histories, removedHistories)
+	return ot.histories.checkHistoryChanges(histories, removedHistories)
 }
 
 // HashDigest returns the SHA-256 of a password hash, as logpb.User.DeclaredHash stores it.
@@ -138,26 +138,27 @@ func HashDigest(hash string) []byte {
 	return sum[:]
 }
 
-// errPreview is preset as the error of an applier in a dry run, which then writes nothing to Pebble.
+// errPreview is preset as the error of the batch in a dry run, which then writes nothing to Pebble.
 var errPreview = errors.New("preview")
 
 // PolicyAfter returns the users and ACLs that would be in effect after c, without changing o.
 func (o Objects) PolicyAfter(c *logpb.Apply) *auth.Policy {
-	records := objectRecords{users: maps.Clone(o.Users), acls: maps.Clone(o.ACLs)}
-	a := &applier{state: &state{objectRecords: records}, scratch: new(scratch), err: errPreview, deferPolicy: true}
+	a := newState("").applier
+	a.err, a.objects.deferPolicy = errPreview, true
+	a.objects.users, a.objects.acls = maps.Clone(o.Users), maps.Clone(o.ACLs)
 	for _, change := range c.Changes {
 		for _, it := range change.Items {
 			switch k := it.Kind.(type) {
 			case *logpb.Item_UserPut:
-				_ = a.applyUserPut(it.Tenant, k.UserPut, &Result{Pos: ^session.Pos(0)}) // A refused put changes nothing.
+				_ = a.objects.applyUserPut(it.Tenant, k.UserPut, &Result{Pos: ^session.Pos(0)}) // A refused put changes nothing.
 			case *logpb.Item_UserRemove:
-				_ = a.applyUserRemove(k.UserRemove)
+				_ = a.objects.applyUserRemove(k.UserRemove)
 			case *logpb.Item_AclPut:
-				a.setACLs(k.AclPut)
+				a.objects.setACLs(k.AclPut)
 			}
 		}
 	}
-	return a.buildPolicy(o.Policy.Version() + 1).WithTenants(o.Tenants.forPolicy())
+	return a.objects.buildPolicy(o.Policy.Version() + 1).WithTenants(o.Tenants.forPolicy())
 }
 
 // maxApplyOwners limits ApplyState.owners. An apply only looks for its owner among the applies that
@@ -166,19 +167,19 @@ const maxApplyOwners = 100
 
 // checkApplyVersion refuses a declarative file that was planned before another one was committed. All owners
 // share one version, because their files can list the same objects.
-func (a *applier) checkApplyVersion(c *logpb.Apply) error {
-	if c.BaseVersion != nil && *c.BaseVersion != a.applies.GetVersion() {
+func (ot *objectTable) checkApplyVersion(c *logpb.Apply) error {
+	if c.BaseVersion != nil && *c.BaseVersion != ot.applies.GetVersion() {
 		return refused(fault.ApplyOvertaken)
 	}
 	return nil
 }
 
 // recordApply increments the version that orders declarative files. It ignores c below LevelV040.
-func (a *applier) recordApply(c *logpb.Apply) {
+func (ot *objectTable) recordApply(c *logpb.Apply) {
 	if c.BaseVersion == nil {
 		return
 	}
-	next := &logpb.ApplyState{Version: *c.BaseVersion + 1, Owners: a.applies.GetOwners(), File: a.applies.GetFile()}
+	next := &logpb.ApplyState{Version: *c.BaseVersion + 1, Owners: ot.applies.GetOwners(), File: ot.applies.GetFile()}
 	if c.File != nil {
 		next.File = c.File
 	}
@@ -187,13 +188,13 @@ func (a *applier) recordApply(c *logpb.Apply) {
 		others = others[max(0, len(others)+1-maxApplyOwners):]
 		next.Owners = append(others, &logpb.OwnerVersion{Owner: c.Owner, Version: next.Version})
 	}
-	a.applies = next
-	a.setProto(namedKey(keyApplies, "applies"), next)
+	ot.applies = next
+	ot.batch.setProto(namedKey(keyApplies, "applies"), next)
 }
 
 // Applies returns the read-only record that orders the runs of "mqcluster apply", or nil before the first.
 func (s *Store) Applies() *logpb.ApplyState {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.state.applies
+	return s.state.objects.applies
 }

@@ -20,7 +20,7 @@ func banOf(b *logpb.Ban) auth.Ban {
 	return auth.Ban{Kind: b.Kind, Value: b.Value, Reason: b.Reason, Automatic: b.Automatic}
 }
 
-func (a *applier) applyBanPut(c *logpb.BanPut) error {
+func (ot *objectTable) applyBanPut(c *logpb.BanPut) error {
 	if err := (auth.Ban{Kind: c.Kind, Value: c.Value}).Validate(); err != nil {
 		return refusal{err}
 	}
@@ -28,72 +28,72 @@ func (a *applier) applyBanPut(c *logpb.BanPut) error {
 		return refused(fault.BanReasonLong, len(c.Reason), maxBanReasonBytes)
 	}
 	key := banKey(c.Kind, c.Value)
-	old, limit := a.bans[key], maxBans
+	old, limit := ot.bans[key], maxBans
 	if c.Automatic {
 		limit = maxAutomaticBans
 	}
 	switch {
-	case old == nil && len(a.bans) >= limit:
-		return refused(fault.BanLimit, len(a.bans))
+	case old == nil && len(ot.bans) >= limit:
+		return refused(fault.BanLimit, len(ot.bans))
 	case c.Automatic && old != nil && !old.Automatic:
 		return nil // An automatic ban never replaces an operator's.
 	}
-	rec := &logpb.Ban{Kind: c.Kind, Value: c.Value, Since: a.now, Reason: c.Reason, Automatic: c.Automatic}
+	rec := &logpb.Ban{Kind: c.Kind, Value: c.Value, Since: ot.now, Reason: c.Reason, Automatic: c.Automatic}
 	if c.Lifetime > 0 {
-		rec.ExpiresAt = a.now + c.Lifetime
+		rec.ExpiresAt = ot.now + c.Lifetime
 	}
-	a.bans[key] = rec
-	a.setProto(namedKey(keyBan, key), rec)
-	a.bansChanged = true
-	a.emit(Event{Kind: EventPolicy})
+	ot.bans[key] = rec
+	ot.batch.setProto(namedKey(keyBan, key), rec)
+	ot.bansChanged = true
+	ot.batch.emit(Event{Kind: EventPolicy})
 	return nil
 }
 
-func (a *applier) applyBanRemove(c *logpb.BanRemove) error {
+func (ot *objectTable) applyBanRemove(c *logpb.BanRemove) error {
 	key := banKey(c.Kind, c.Value)
-	if a.bans[key] == nil {
+	if ot.bans[key] == nil {
 		return refused(fault.BanNotFound, c.Kind, c.Value)
 	}
-	a.deleteBan(key)
+	ot.deleteBan(key)
 	return nil
 }
 
-func (a *applier) deleteBan(key string) {
-	delete(a.bans, key)
-	a.del(namedKey(keyBan, key))
-	a.bansChanged = true
+func (ot *objectTable) deleteBan(key string) {
+	delete(ot.bans, key)
+	ot.batch.del(namedKey(keyBan, key))
+	ot.bansChanged = true
 }
 
-func (a *applier) deleteExpiredBans() {
-	if a.banDue == 0 || a.banDue > a.now {
+func (ot *objectTable) deleteExpiredBans() {
+	if ot.banDue == 0 || ot.banDue > ot.now {
 		return
 	}
-	for _, key := range sortedKeys(a.bans) {
-		if at := a.bans[key].ExpiresAt; at != 0 && at <= a.now {
-			a.deleteBan(key)
+	for _, key := range sortedKeys(ot.bans) {
+		if at := ot.bans[key].ExpiresAt; at != 0 && at <= ot.now {
+			ot.deleteBan(key)
 		}
 	}
-	a.indexChangedBans()
+	ot.indexChangedBans()
 }
 
 // indexChangedBans calls indexBans if any ban has changed. That reads all bans, so it is done once for many changes.
-func (a *applier) indexChangedBans() {
-	if a.bansChanged {
-		a.bansChanged = false
-		a.indexBans()
+func (ot *objectTable) indexChangedBans() {
+	if ot.bansChanged {
+		ot.bansChanged = false
+		ot.indexBans()
 	}
 }
 
 // indexBans rebuilds the set of bans that logins are checked against, and recomputes when the first one expires.
-func (st *state) indexBans() {
-	b := auth.NewBans(mapValues(st.bans, banOf))
-	st.banDue = 0
-	for _, rec := range st.bans {
-		if rec.ExpiresAt != 0 && (st.banDue == 0 || rec.ExpiresAt < st.banDue) {
-			st.banDue = rec.ExpiresAt
+func (ot *objectTable) indexBans() {
+	b := auth.NewBans(mapValues(ot.bans, banOf))
+	ot.banDue = 0
+	for _, rec := range ot.bans {
+		if rec.ExpiresAt != 0 && (ot.banDue == 0 || rec.ExpiresAt < ot.banDue) {
+			ot.banDue = rec.ExpiresAt
 		}
 	}
-	st.updateVisible(func(t *visibleState) { t.bans = b })
+	ot.updateVisible(func(t *visibleState) { t.bans = b })
 }
 
 // Bans returns the current bans of addresses, users and client IDs, for look-ups. It does not block.
@@ -101,5 +101,5 @@ func (s *Store) Bans() *auth.Bans { return s.visible.Load().bans }
 
 // ListBans returns the records of all bans, sorted by kind and value.
 func (s *Store) ListBans() []*logpb.Ban {
-	return sortedRecords(s, func(st *state) map[string]*logpb.Ban { return st.bans })
+	return sortedRecords(s, func(st *state) map[string]*logpb.Ban { return st.objects.bans })
 }

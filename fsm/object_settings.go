@@ -269,40 +269,40 @@ func ageSetting(to *time.Duration, storesDays bool) settingParser {
 }
 
 // applySettingPut changes a cluster setting. An empty value restores the default.
-func (a *applier) applySettingPut(c *logpb.SettingPut) {
-	was, presence, aware := a.limits.QueueQoS0, a.limits.Presence, a.limits.SparkplugAware
+func (ot *objectTable) applySettingPut(c *logpb.SettingPut) {
+	was, presence, aware := ot.limits.QueueQoS0, ot.limits.Presence, ot.limits.SparkplugAware
 	if c.Value == "" {
-		delete(a.settings, c.Key)
-		a.del(namedKey(keySetting, c.Key))
-		a.disown(Object{KindSetting, c.Key})
+		delete(ot.settings, c.Key)
+		ot.batch.del(namedKey(keySetting, c.Key))
+		ot.disown(Object{KindSetting, c.Key})
 	} else {
-		a.settings[c.Key] = c.Value
-		a.set(namedKey(keySetting, c.Key), []byte(c.Value))
+		ot.settings[c.Key] = c.Value
+		ot.batch.set(namedKey(keySetting, c.Key), []byte(c.Value))
 	}
-	a.emit(Event{Kind: EventSetting})
-	a.reloadLimits()
-	a.enforceStreamSize(a.streams.byID[DeviceStream])
-	a.syncRetainedPresence(presence)
-	a.syncSparkplugAware(aware)
+	ot.batch.emit(Event{Kind: EventSetting})
+	ot.effects.reloadLimits()
+	ot.histories.enforceStreamSize(ot.histories.streams.byID[DeviceStream])
+	ot.effects.syncRetainedPresence(presence)
+	ot.syncSparkplugAware(aware)
 	if c.Key == settingPasswordMaxAge {
-		a.startPasswordAges()
+		ot.startPasswordAges()
 	}
-	switch on := a.limits.QueueQoS0; {
+	switch on := ot.limits.QueueQoS0; {
 	case on && !was:
-		a.enableQoS0Queues()
+		ot.effects.enableQoS0Queues()
 	case was && !on:
-		a.disableQoS0Queues()
+		ot.effects.disableQoS0Queues()
 	}
 }
 
 func (st *state) reloadLimits() {
-	st.limits = limitsOf(st.settings)
+	st.limits = limitsOf(st.objects.settings)
 	st.updateVisible(func(t *visibleState) {
-		t.limits, t.noTopicAliases = st.limits, st.settings[SettingNoTopicAliases] != ""
+		t.limits, t.noTopicAliases = st.limits, st.objects.settings[SettingNoTopicAliases] != ""
 	})
 	st.devices.watched = st.limits.WatchedRoles()
-	st.updateDeviceStreamLimits()
-	st.streams.fittedOpen = headBytesIn(st.settings)
+	st.histories.updateDeviceStreamLimits()
+	st.histories.streams.fittedOpen = headBytesIn(st.objects.settings)
 }
 
 // Limits returns the parsed values of the current cluster settings. It does not block.
@@ -312,7 +312,7 @@ func (s *Store) Limits() Limits { return s.visible.Load().limits }
 func (s *Store) Settings() map[string]string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return maps.Clone(s.state.settings)
+	return maps.Clone(s.state.objects.settings)
 }
 
 // SettingBackupCAKey says whether scheduled backups include the CA key. Init and restore

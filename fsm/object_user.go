@@ -15,8 +15,8 @@ import (
 )
 
 // applyUserPut creates or changes a user. A new one belongs to the given tenant.
-func (a *applier) applyUserPut(tenant string, c *logpb.UserPut, r *Result) error {
-	old := a.users[c.Name]
+func (ot *objectTable) applyUserPut(tenant string, c *logpb.UserPut, r *Result) error {
+	old := ot.users[c.Name]
 	switch {
 	case c.Create && old != nil:
 		return refused(fault.UserExists, c.Name)
@@ -38,10 +38,10 @@ func (a *applier) applyUserPut(tenant string, c *logpb.UserPut, r *Result) error
 		c = &logpb.UserPut{Name: c.Name}
 	}
 	if c.Hash != nil && *c.Hash != u.Hash {
-		a.noteReplacedPassword(u, c)
-		a.forgetAllClientLogins(u.Name)
+		ot.noteReplacedPassword(u, c)
+		ot.forgetAllClientLogins(u.Name)
 		u.Hash, u.Scram, u.Passwords, u.Version = *c.Hash, c.Scram, nil, uint64(r.Pos)
-		if a.level >= LevelV040 { // An older member would keep the field.
+		if ot.level >= LevelV040 { // An older member would keep the field.
 			u.PasswordSetAt = 0
 		}
 		if c.Declared {
@@ -69,49 +69,49 @@ func (a *applier) applyUserPut(tenant string, c *logpb.UserPut, r *Result) error
 		u.Description = *c.Description
 	}
 	u.NoPassword = (u.NoPassword || c.NoPassword) && u.Hash == ""
-	if a.lacksPasswordAge(u) {
-		u.PasswordSetAt = a.wallTime()
+	if ot.lacksPasswordAge(u) {
+		u.PasswordSetAt = ot.wallTime()
 	}
-	a.endLoginsOfUser(old, u)
-	a.storeUserAndUpdatePolicy(u)
+	ot.tokens.endLoginsOfUser(old, u)
+	ot.storeUserAndUpdatePolicy(u)
 	return nil
 }
 
-func (a *applier) storeUserAndUpdatePolicy(u *logpb.User) {
-	a.storeUser(u)
-	if !a.deferPolicy {
-		a.policy = a.policy.WithUser(userOf(u))
-		a.emit(Event{Kind: EventPolicy})
+func (ot *objectTable) storeUserAndUpdatePolicy(u *logpb.User) {
+	ot.storeUser(u)
+	if !ot.deferPolicy {
+		ot.policy = ot.policy.WithUser(userOf(u))
+		ot.batch.emit(Event{Kind: EventPolicy})
 	}
 }
 
-func (a *applier) storeUser(u *logpb.User) {
-	a.countTenantUser(a.users[u.Name], -1)
-	a.countTenantUser(u, 1)
-	a.forgetFormerUser(u.Name)
-	a.storeWithAnswer(userKey(u), u, a.users[u.Name])
-	a.users[u.Name] = u
+func (ot *objectTable) storeUser(u *logpb.User) {
+	ot.tenants.countTenantUser(ot.users[u.Name], -1)
+	ot.tenants.countTenantUser(u, 1)
+	ot.forgetFormerUser(u.Name)
+	ot.storeWithAnswer(userKey(u), u, ot.users[u.Name])
+	ot.users[u.Name] = u
 }
 
-func (a *applier) applyUserRemove(c *logpb.UserRemove) error {
-	if a.users[c.Name] == nil {
+func (ot *objectTable) applyUserRemove(c *logpb.UserRemove) error {
+	if ot.users[c.Name] == nil {
 		return refused(fault.UserNotFound, c.Name)
 	}
 	if c.RevokeCerts {
-		a.revokeCertsOf(c.Name)
+		ot.certs.revokeCertsOf(c.Name)
 	}
-	a.endLoginsOfUser(a.users[c.Name], nil)
-	a.countTenantUser(a.users[c.Name], -1)
-	a.rememberFormerUser(a.users[c.Name])
-	a.forgetAllClientLogins(c.Name)
-	a.releaseAnswer(a.users[c.Name].Origin.GetAnswer())
-	a.del(userKey(a.users[c.Name]))
-	delete(a.users, c.Name)
-	a.disown(Object{KindUser, c.Name})
-	a.deleteUserLastConnect(c.Name)
-	if !a.deferPolicy {
-		a.policy = a.policy.WithoutUser(c.Name)
-		a.emit(Event{Kind: EventPolicy})
+	ot.tokens.endLoginsOfUser(ot.users[c.Name], nil)
+	ot.tenants.countTenantUser(ot.users[c.Name], -1)
+	ot.rememberFormerUser(ot.users[c.Name])
+	ot.forgetAllClientLogins(c.Name)
+	ot.releaseAnswer(ot.users[c.Name].Origin.GetAnswer())
+	ot.batch.del(userKey(ot.users[c.Name]))
+	delete(ot.users, c.Name)
+	ot.disown(Object{KindUser, c.Name})
+	ot.devices.deleteUserLastConnect(c.Name)
+	if !ot.deferPolicy {
+		ot.policy = ot.policy.WithoutUser(c.Name)
+		ot.batch.emit(Event{Kind: EventPolicy})
 	}
 	return nil
 }
@@ -142,7 +142,7 @@ func userOf(u *logpb.User) auth.User {
 func (s *Store) User(name string) *logpb.User {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.state.users[name]
+	return s.state.objects.users[name]
 }
 
 // These are the audit operations of users that an authentication backend accepts, and of devices that enrol.
@@ -163,14 +163,14 @@ const (
 )
 
 // applyUserLearn stores what an authentication backend, such as LDAP, has reported about a user.
-func (a *applier) applyUserLearn(tenant string, c *logpb.UserLearn, at session.Pos) error {
+func (ot *objectTable) applyUserLearn(tenant string, c *logpb.UserLearn, at session.Pos) error {
 	if len(c.Forget) > 0 {
-		return a.applyForgetLogins(c)
+		return ot.applyForgetLogins(c)
 	}
 	if c.Client != nil {
-		return a.applyClientLearn(tenant, c, at)
+		return ot.applyClientLearn(tenant, c, at)
 	}
-	old, u := a.users[c.Name], &logpb.User{Name: c.Name, Tenant: tenant}
+	old, u := ot.users[c.Name], &logpb.User{Name: c.Name, Tenant: tenant}
 	if old != nil {
 		u = proto.CloneOf(old)
 	}
@@ -184,19 +184,19 @@ func (a *applier) applyUserLearn(tenant string, c *logpb.UserLearn, at session.P
 	}
 	switch {
 	case c.Hash != nil:
-		a.forgetAllClientLogins(u.Name)
+		ot.forgetAllClientLogins(u.Name)
 		u.Hash, u.Scram, u.Passwords, u.Version = *c.Hash, "", nil, uint64(at)
 	case c.Add != "" || c.Confirm != 0 || c.Drop != 0:
-		a.updateCachedPasswords(u, c, at)
+		ot.updateCachedPasswords(u, c, at)
 		dropPasswordsOnPermissionChange(u, c, at)
 	}
 	if u.Origin = c.Origin; c.Drop == 0 { // A refused password says nothing about the account.
-		u.CheckedAt = a.now
+		u.CheckedAt = ot.now
 	}
 	if c.Hash == nil && c.Add == "" && c.Drop == 0 && proto.Equal(old.GetOrigin(), c.Origin) {
-		a.storeUser(u) // A new policy would make every client look up its permissions again.
+		ot.storeUser(u) // A new policy would make every client look up its permissions again.
 	} else {
-		a.storeUserAndUpdatePolicy(u)
+		ot.storeUserAndUpdatePolicy(u)
 	}
 	return nil
 }
@@ -209,11 +209,11 @@ func cachedPasswords(u *logpb.User) []*logpb.Password {
 	return u.GetPasswords()
 }
 
-func (a *applier) updateCachedPasswords(u *logpb.User, c *logpb.UserLearn, at session.Pos) {
+func (ot *objectTable) updateCachedPasswords(u *logpb.User, c *logpb.UserLearn, at session.Pos) {
 	all := cachedPasswords(u)
 	if c.Add != "" {
 		all = slices.DeleteFunc(all, func(p *logpb.Password) bool { return c.AddId != 0 && p.Id == c.AddId })
-		all = slices.Insert(all, 0, &logpb.Password{Hash: c.Add, Id: cmp.Or(c.AddId, uint64(at)), CheckedAt: a.now, ExpiresAt: c.ExpiresAt})
+		all = slices.Insert(all, 0, &logpb.Password{Hash: c.Add, Id: cmp.Or(c.AddId, uint64(at)), CheckedAt: ot.now, ExpiresAt: c.ExpiresAt})
 	}
 	var valid, dropped []*logpb.Password
 	for _, p := range all {
@@ -224,7 +224,7 @@ func (a *applier) updateCachedPasswords(u *logpb.User, c *logpb.UserLearn, at se
 			dropped = append(dropped, p)
 		default:
 			if p.Id == c.Confirm {
-				p.CheckedAt, p.ExpiresAt = a.now, c.ExpiresAt
+				p.CheckedAt, p.ExpiresAt = ot.now, c.ExpiresAt
 			}
 			valid = append(valid, p)
 		}
@@ -263,13 +263,13 @@ func dropPasswordsOnPermissionChange(u *logpb.User, c *logpb.UserLearn, at sessi
 }
 
 // recordMigratedUser stores the time of a user's first connection during a migration from another broker.
-func (a *applier) recordMigratedUser(name string) {
-	if a.visible.connectors[MoveConnector] == nil {
+func (ot *objectTable) recordMigratedUser(name string) {
+	if ot.visible.connectors[MoveConnector] == nil {
 		return
 	}
-	if u := a.users[name]; u != nil && u.MovedAt == 0 {
+	if u := ot.users[name]; u != nil && u.MovedAt == 0 {
 		u = proto.CloneOf(u)
-		u.MovedAt = a.now
-		a.storeUser(u)
+		u.MovedAt = ot.now
+		ot.storeUser(u)
 	}
 }

@@ -17,28 +17,28 @@ type storedAnswer struct {
 func grantIn(o *logpb.Origin) auth.Grant { return auth.Grant{Roles: o.Roles, Rules: rulesOf(o.Rules)} }
 
 // storeWithAnswer writes the record of a user or a login in place of old, which may be nil. It may change rec.Origin.
-func (a *applier) storeWithAnswer(key []byte, rec, old *logpb.User) {
-	defer a.releaseAnswer(old.GetOrigin().GetAnswer())
+func (ot *objectTable) storeWithAnswer(key []byte, rec, old *logpb.User) {
+	defer ot.releaseAnswer(old.GetOrigin().GetAnswer())
 	o, digest := rec.Origin, rec.Origin.GetAnswer()
-	if digest == "" && o.GetSource() == auth.FromHTTP && a.reached >= LevelV060 {
+	if digest == "" && o.GetSource() == auth.FromHTTP && ot.reached >= LevelV060 {
 		digest = new(grantIn(o)).Digest()
 	}
 	if digest == "" {
-		a.setProto(key, rec)
+		ot.batch.setProto(key, rec)
 		return
 	}
-	if a.answers[digest] == nil {
-		a.answers[digest] = &storedAnswer{grant: &logpb.Origin{Roles: o.Roles, Rules: o.Rules}}
-		a.setProto(namedKey(keyAnswer, digest), a.answers[digest].grant)
+	if ot.answers[digest] == nil {
+		ot.answers[digest] = &storedAnswer{grant: &logpb.Origin{Roles: o.Roles, Rules: o.Rules}}
+		ot.batch.setProto(namedKey(keyAnswer, digest), ot.answers[digest].grant)
 	}
 	rec.Origin = &logpb.Origin{Source: o.Source, Aliases: o.Aliases, Refusal: o.Refusal, Answer: digest}
-	a.setProto(key, rec)
-	a.resolveAnswer(rec)
+	ot.batch.setProto(key, rec)
+	ot.resolveAnswer(rec)
 }
 
 // resolveAnswer gives rec the roles and rules of the answer to which it refers, if any, and counts that reference.
-func (st *state) resolveAnswer(rec *logpb.User) *logpb.User {
-	if s := st.answers[rec.Origin.GetAnswer()]; s != nil {
+func (ot *objectTable) resolveAnswer(rec *logpb.User) *logpb.User {
+	if s := ot.answers[rec.Origin.GetAnswer()]; s != nil {
 		s.references++
 		rec.Origin.Roles, rec.Origin.Rules = s.grant.Roles, s.grant.Rules
 	}
@@ -46,13 +46,13 @@ func (st *state) resolveAnswer(rec *logpb.User) *logpb.User {
 }
 
 // releaseAnswer removes a reference to the answer with this digest, if there is one, and deletes it with the last.
-func (a *applier) releaseAnswer(digest string) {
-	s := a.answers[digest]
+func (ot *objectTable) releaseAnswer(digest string) {
+	s := ot.answers[digest]
 	if s == nil {
 		return
 	}
 	if s.references--; s.references == 0 {
-		delete(a.answers, digest)
-		a.del(namedKey(keyAnswer, digest))
+		delete(ot.answers, digest)
+		ot.batch.del(namedKey(keyAnswer, digest))
 	}
 }

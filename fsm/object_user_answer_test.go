@@ -144,7 +144,7 @@ func TestAnswersOfTheEarlierLevel(t *testing.T) {
 	for _, user := range []string{"app", "forgotten"} {
 		r.mustApply(addLogin(user, "c1", longAnswer("t")))
 	}
-	if r.mustApply(forgetLogins("forgotten", "c1")); len(r.store.state.answers) > 0 || r.store.User("forgotten") == nil {
+	if r.mustApply(forgetLogins("forgotten", "c1")); len(r.store.state.objects.answers) > 0 || r.store.User("forgotten") == nil {
 		t.Error("the state differs from that of a node at this level")
 	}
 	r.upgrade()

@@ -19,16 +19,16 @@ func clientLoginKey(user, client string) []byte {
 	return append(clientPrefix(keyClientLogin, user), client...)
 }
 
-func (st *state) loadClientLogin(k string, rec *logpb.User) {
+func (ot *objectTable) loadClientLogin(k string, rec *logpb.User) {
 	user, client, _ := strings.Cut(k, "\x00")
-	st.setClientLogin(user, client, st.resolveAnswer(rec))
+	ot.setClientLogin(user, client, ot.resolveAnswer(rec))
 }
 
-func (st *state) setClientLogin(user, client string, rec *logpb.User) {
-	if st.clientLogins[user] == nil {
-		st.clientLogins[user] = map[string]*logpb.User{}
+func (ot *objectTable) setClientLogin(user, client string, rec *logpb.User) {
+	if ot.clientLogins[user] == nil {
+		ot.clientLogins[user] = map[string]*logpb.User{}
 	}
-	st.clientLogins[user][client] = rec
+	ot.clientLogins[user][client] = rec
 }
 
 func clientLoginOf(user, client string, rec *logpb.User) auth.ClientLogin {
@@ -36,8 +36,8 @@ func clientLoginOf(user, client string, rec *logpb.User) auth.ClientLogin {
 	return auth.ClientLogin{User: user, Client: client, Version: u.Version, Passwords: u.Passwords, Grant: u.Grant}
 }
 
-func (st *state) eachClientLogin(yield func(auth.ClientLogin) bool) {
-	for user, logins := range st.clientLogins {
+func (ot *objectTable) eachClientLogin(yield func(auth.ClientLogin) bool) {
+	for user, logins := range ot.clientLogins {
 		for client, rec := range logins {
 			if !yield(clientLoginOf(user, client, rec)) {
 				return
@@ -50,7 +50,7 @@ func (st *state) eachClientLogin(yield func(auth.ClientLogin) bool) {
 func (s *Store) ClientLogin(user, client string) *logpb.User {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.state.clientLogins[user][client]
+	return s.state.objects.clientLogins[user][client]
 }
 
 // StoredLogin describes what is stored for a user's login with one auth.LoginKey.
@@ -69,20 +69,20 @@ func (s *Store) StoredLogins() (all []StoredLogin) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	st := s.state
-	if len(st.clientLogins) == 0 {
+	if len(st.objects.clientLogins) == 0 {
 		return nil
 	}
 	users, logins := map[string]bool{}, map[[2]string]bool{}
 	for _, session := range st.sessions {
-		if user := session.rec.User; session.rec.Owner != "" && st.clientLogins[user] != nil {
-			_, client := st.policy.SplitClientID(session.client)
-			users[user], logins[[2]string{user, st.policy.LoginKeyOf(user, client)}] = true, true
+		if user := session.rec.User; session.rec.Owner != "" && st.objects.clientLogins[user] != nil {
+			_, client := st.objects.policy.SplitClientID(session.client)
+			users[user], logins[[2]string{user, st.objects.policy.LoginKeyOf(user, client)}] = true, true
 		}
 	}
-	for user, byClient := range st.clientLogins {
+	for user, byClient := range st.objects.clientLogins {
 		for client, rec := range byClient {
 			all = append(all, StoredLogin{
-				User: user, Client: client, Tenant: st.users[user].GetTenant(), CheckedAt: rec.CheckedAt,
+				User: user, Client: client, Tenant: st.objects.users[user].GetTenant(), CheckedAt: rec.CheckedAt,
 				Connected: logins[[2]string{user, client}], UserConnected: users[user], Answer: rec.Origin.GetAnswer(),
 			})
 		}
@@ -91,8 +91,8 @@ func (s *Store) StoredLogins() (all []StoredLogin) {
 }
 
 // applyClientLearn stores what an HTTP backend has reported about the login of a user with one client ID.
-func (a *applier) applyClientLearn(tenant string, c *logpb.UserLearn, at session.Pos) error {
-	user, old := a.users[c.Name], a.clientLogins[c.Name][*c.Client]
+func (ot *objectTable) applyClientLearn(tenant string, c *logpb.UserLearn, at session.Pos) error {
+	user, old := ot.users[c.Name], ot.clientLogins[c.Name][*c.Client]
 	stale := c.Add == "" && max(user.GetVersion(), old.GetVersion()) != c.Version
 	if stale || c.Origin.GetSource() != auth.FromHTTP || user != nil && !userOf(user).MayComeFrom(auth.FromHTTP) {
 		return refused(fault.UserChanged, c.Name)
@@ -110,79 +110,79 @@ func (a *applier) applyClientLearn(tenant string, c *logpb.UserLearn, at session
 	} else if auth.IsAssignedID(*c.Client) {
 		login.Version = uint64(at) // If it is deleted, its connection must not continue under the shared login.
 	}
-	a.updateCachedPasswords(login, c, at)
+	ot.updateCachedPasswords(login, c, at)
 	dropPasswordsOnPermissionChange(login, c, at)
 	if login.Origin = c.Origin; c.Drop == 0 {
-		login.CheckedAt = a.now
+		login.CheckedAt = ot.now
 	}
-	a.storeWithAnswer(clientLoginKey(c.Name, *c.Client), login, old)
-	a.setClientLogin(c.Name, *c.Client, login)
+	ot.storeWithAnswer(clientLoginKey(c.Name, *c.Client), login, old)
+	ot.setClientLogin(c.Name, *c.Client, login)
 	isNewGrant := old == nil || !isSameGrant(old.Origin, c.Origin)
-	if version := a.policy.Version(); isNewGrant || c.Add != "" || c.Drop != 0 {
-		if a.policy = a.policy.WithClientLogin(clientLoginOf(c.Name, *c.Client, login)); a.policy.Version() != version {
-			a.emit(Event{Kind: EventPolicy})
+	if version := ot.policy.Version(); isNewGrant || c.Add != "" || c.Drop != 0 {
+		if ot.policy = ot.policy.WithClientLogin(clientLoginOf(c.Name, *c.Client, login)); ot.policy.Version() != version {
+			ot.batch.emit(Event{Kind: EventPolicy})
 		}
 	}
-	a.updateUserOfClient(tenant, c, at, isNewGrant)
+	ot.updateUserOfClient(tenant, c, at, isNewGrant)
 	return nil
 }
 
 // updateUserOfClient creates or updates the user of a client's login. The user has the grant that any client was given
 // last, for lists and for logins by certificate. It loses that with the last password.
-func (a *applier) updateUserOfClient(tenant string, c *logpb.UserLearn, at session.Pos, isNewGrant bool) {
-	old, u := a.users[c.Name], &logpb.User{Name: c.Name, Tenant: tenant, Version: uint64(at)}
+func (ot *objectTable) updateUserOfClient(tenant string, c *logpb.UserLearn, at session.Pos, isNewGrant bool) {
+	old, u := ot.users[c.Name], &logpb.User{Name: c.Name, Tenant: tenant, Version: uint64(at)}
 	if old != nil {
 		u = proto.CloneOf(old)
 	}
 	if c.Drop == 0 {
-		u.CheckedAt = a.now
-	} else if a.policy.HasPassword(userOf(u)) {
+		u.CheckedAt = ot.now
+	} else if ot.policy.HasPassword(userOf(u)) {
 		return
 	}
 	if old != nil && (!isNewGrant || isSameGrant(old.Origin, c.Origin)) {
-		a.storeUser(u)
+		ot.storeUser(u)
 		return
 	}
 	if u.Origin = c.Origin; u.Hash != "" { // The passwords of the whole user must not gain this client's permissions.
 		u.Hash, u.Passwords, u.Version = "", nil, uint64(at)
 	}
-	a.storeUserAndUpdatePolicy(u)
+	ot.storeUserAndUpdatePolicy(u)
 }
 
 // applyForgetLogins deletes logins that are old or beyond a limit. From LevelV060, the user goes with its last login,
 // unless an operator has changed it or it has a certificate. Otherwise a device that signs a new user name for each
 // connection would leave any number of users behind.
-func (a *applier) applyForgetLogins(c *logpb.UserLearn) error {
-	hadLogins := len(a.clientLogins[c.Name]) > 0
-	a.forgetClientLogins(c.Name, c.Forget...)
-	a.emit(Event{Kind: EventPolicy})
-	u := a.users[c.Name]
-	if a.reached < LevelV060 || !hadLogins || len(a.clientLogins[c.Name]) > 0 || len(a.clientCerts(c.Name)) > 0 {
+func (ot *objectTable) applyForgetLogins(c *logpb.UserLearn) error {
+	hadLogins := len(ot.clientLogins[c.Name]) > 0
+	ot.forgetClientLogins(c.Name, c.Forget...)
+	ot.batch.emit(Event{Kind: EventPolicy})
+	u := ot.users[c.Name]
+	if ot.reached < LevelV060 || !hadLogins || len(ot.clientLogins[c.Name]) > 0 || len(ot.certs.clientCerts(c.Name)) > 0 {
 		return nil
 	}
 	learned := &logpb.User{Name: u.Name, Tenant: u.Tenant, Version: u.Version, Origin: u.Origin, CheckedAt: u.CheckedAt, MovedAt: u.MovedAt}
 	if !proto.Equal(u, learned) {
 		return nil
 	}
-	return a.applyUserRemove(&logpb.UserRemove{Name: c.Name})
+	return ot.applyUserRemove(&logpb.UserRemove{Name: c.Name})
 }
 
 // forgetClientLogins deletes those of a user's logins that exist. Their connections lose their access.
-func (a *applier) forgetClientLogins(user string, clients ...string) {
+func (ot *objectTable) forgetClientLogins(user string, clients ...string) {
 	for _, client := range clients {
-		if a.clientLogins[user][client] == nil {
+		if ot.clientLogins[user][client] == nil {
 			continue
 		}
-		a.releaseAnswer(a.clientLogins[user][client].Origin.GetAnswer())
-		if delete(a.clientLogins[user], client); len(a.clientLogins[user]) == 0 {
-			delete(a.clientLogins, user)
+		ot.releaseAnswer(ot.clientLogins[user][client].Origin.GetAnswer())
+		if delete(ot.clientLogins[user], client); len(ot.clientLogins[user]) == 0 {
+			delete(ot.clientLogins, user)
 		}
-		if a.del(clientLoginKey(user, client)); !a.deferPolicy {
-			a.policy = a.policy.WithoutClientLogin(user, client)
+		if ot.batch.del(clientLoginKey(user, client)); !ot.deferPolicy {
+			ot.policy = ot.policy.WithoutClientLogin(user, client)
 		}
 	}
 }
 
-func (a *applier) forgetAllClientLogins(user string) {
-	a.forgetClientLogins(user, sortedKeys(a.clientLogins[user])...)
+func (ot *objectTable) forgetAllClientLogins(user string) {
+	ot.forgetClientLogins(user, sortedKeys(ot.clientLogins[user])...)
 }

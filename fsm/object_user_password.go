@@ -28,19 +28,19 @@ func (l *Limits) parsePasswordMinLength(v string) (string, error) {
 }
 
 // lacksPasswordAge reports whether u is a person whose password has no recorded age, and can get one now.
-func (st *state) lacksPasswordAge(u *logpb.User) bool {
-	return st.level >= LevelV040 && u.PasswordSetAt == 0 && u.Hash != "" && len(apiRolesOf(u)) > 0
+func (ot *objectTable) lacksPasswordAge(u *logpb.User) bool {
+	return ot.level >= LevelV040 && u.PasswordSetAt == 0 && u.Hash != "" && len(apiRolesOf(u)) > 0
 }
 
 // noteReplacedPassword keeps what mqcluster apply needs to leave a person's own password alone, before c replaces the
 // password of u: who chose the new one, and the hash of the one that the file gave.
-func (a *applier) noteReplacedPassword(u *logpb.User, c *logpb.UserPut) {
-	if a.reached < LevelV050 {
+func (ot *objectTable) noteReplacedPassword(u *logpb.User, c *logpb.UserPut) {
+	if ot.reached < LevelV050 {
 		return
 	}
-	isManaged := a.owners[Object{KindUser, u.Name}] != "" && len(apiRolesOf(u)) > 0
+	isManaged := ot.owners[Object{KindUser, u.Name}] != "" && len(apiRolesOf(u)) > 0
 	switch u.OwnPassword = c.Own; {
-	case a.inDeclaredFile:
+	case ot.inDeclaredFile:
 		u.FileHash = ""
 	case u.FileHash == "" && (c.Own || isManaged):
 		u.FileHash = u.Hash
@@ -48,12 +48,12 @@ func (a *applier) noteReplacedPassword(u *logpb.User, c *logpb.UserPut) {
 }
 
 // startPasswordAges lets the age of the passwords that an earlier version stored count from now.
-func (a *applier) startPasswordAges() {
-	for _, name := range sortedKeys(a.users) {
-		if u := a.users[name]; a.lacksPasswordAge(u) {
+func (ot *objectTable) startPasswordAges() {
+	for _, name := range sortedKeys(ot.users) {
+		if u := ot.users[name]; ot.lacksPasswordAge(u) {
 			u = proto.CloneOf(u)
-			u.PasswordSetAt = a.wallTime()
-			a.storeUser(u)
+			u.PasswordSetAt = ot.wallTime()
+			ot.storeUser(u)
 		}
 	}
 }

@@ -28,14 +28,6 @@ func (a *applier) applyPublish(c *logpb.Publish, topic *topics.Topic[topicMatch]
 	r.Matched = a.publishMessage(topic, r.Pos, m, publisherInfo{user: s.rec.User})
 }
 
-// expiryTime returns the cluster time in ms at which a message with this expiry interval expires, or 0 for nil.
-func (a *applier) expiryTime(seconds *uint32) int64 {
-	if seconds == nil {
-		return 0
-	}
-	return a.now + int64(*seconds)*1000
-}
-
 // publishInternal is publishMessage for a message that the cluster generates itself.
 func (a *applier) publishInternal(p session.Pos, m *session.Message) bool {
 	return a.publishMessage(a.topicCache.Get(m.Topic), p, m, publisherInfo{})
@@ -45,23 +37,23 @@ func (a *applier) publishInternal(p session.Pos, m *session.Message) bool {
 // in its history and emits an event for the broker. It reports whether a replicated subscription matched.
 func (a *applier) publishMessage(topic *topics.Topic[topicMatch], p session.Pos, m *session.Message, from publisherInfo) bool {
 	if len(a.visible.receipts) > 0 {
-		if h := a.historyForMessage(topic, m, from); h != nil && h.ReceiptsSince != 0 {
+		if h := a.histories.historyForMessage(topic, m, from); h != nil && h.ReceiptsSince != 0 {
 			m.Receipt = p
 		}
 	}
 	if m.Retain {
 		a.putRetained(p, m)
 	}
-	a.storeIfBirth(p, m)
+	a.connectors.storeIfBirth(p, m)
 	plain, shared := a.matchTopic(topic)
 	filters := a.postTo[:0]
 	atQoS0 := false
 	bridged := len(a.visible.connectors) > 0 && strings.HasPrefix(m.Publisher, ConnectorUser)
 	for _, f := range plain {
 		if len(f.connectorSubs) > 0 && m.QoS > 0 {
-			a.routed = appendRouteTargets(a.routed, f, m)
+			a.connectors.routed = appendRouteTargets(a.connectors.routed, f, m)
 		}
-		if bridged && a.isBridgeEcho(f, m.Publisher) {
+		if bridged && a.connectors.isBridgeEcho(f, m.Publisher) {
 			continue
 		}
 		if m.QoS > 0 && f.reliableSubs > 0 || a.limits.QueueQoS0 && f.offlineSubs.Load() > 0 {
@@ -78,14 +70,14 @@ func (a *applier) publishMessage(topic *topics.Topic[topicMatch], p session.Pos,
 		picks, filters = a.legacyPickMembers(shared, p, m, filters)
 	}
 	e := Event{Kind: EventMessage, Pos: p, Message: m, Picks: picks, Zero: atQoS0, Aside: &topic.Value.observerSlot}
-	if len(a.histories) > 0 {
-		a.recordMessage(topic, &e, from)
+	if len(a.histories.list) > 0 {
+		a.histories.recordMessage(topic, &e, from)
 	}
 	if m.QoS == 0 && a.visible.connectorQoS0 != nil {
-		filters, e.Picks = a.addQoS0Connectors(m, filters, picks)
+		filters, e.Picks = a.connectors.addQoS0Connectors(m, filters, picks)
 	}
-	if len(a.routed) > 0 {
-		filters = a.appendRoutedQueues(filters)
+	if len(a.connectors.routed) > 0 {
+		filters = a.connectors.appendRoutedQueues(filters)
 	}
 	a.postTo = filters
 	if len(filters) > 0 {
@@ -93,7 +85,7 @@ func (a *applier) publishMessage(topic *topics.Topic[topicMatch], p session.Pos,
 	}
 	if a.tenants.Any() && !from.wasDelayed {
 		if t := cmp.Or(a.tenants.OfClient(m.Publisher), a.tenants.Get(from.apiTenant)); t != nil {
-			a.countIntake(t, p, Volume{Messages: 1, Bytes: uint64(m.Size()), Payload: uint64(len(m.Payload))}, filters, e.Recorded)
+			a.tenants.countIntake(t, p, Volume{Messages: 1, Bytes: uint64(m.Size()), Payload: uint64(len(m.Payload))}, filters, e.Recorded)
 		}
 	}
 	a.emit(e)

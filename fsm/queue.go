@@ -16,12 +16,12 @@ import (
 func (a *applier) applyProgress(p *logpb.SessionProgress) {
 	var r Result
 	s := a.sessionAtEpoch(p.Client, p.Epoch, &r)
-	a.recordProgressReceipts(s, p)
+	a.receipts.recordProgressReceipts(s, p)
 	if s == nil {
 		a.recordCutMarker(p.Client)
 		return
 	}
-	a.countExpired(s, p.Expired, session.Pos(p.Cursor))
+	a.connectors.countExpired(s, p.Expired, session.Pos(p.Cursor))
 	a.acknowledgeUpTo(s, session.Pos(p.Cursor))
 	a.applyMemberProgress(s, p)
 	a.advanceRetained(s, p.Replayed)
@@ -50,8 +50,8 @@ func (a *applier) moveCursor(s *sess, to session.Pos) {
 	a.set(namedKey(keyCursor, s.rec.Client), uint64Value(uint64(to)))
 	a.moved = append(a.moved, s)
 	if l := s.ledger; l != nil && s == l.queue && l.Legacy != 0 && uint64(to) >= l.Legacy {
-		a.editLedger(l).Legacy = 0
-		a.updateRoutes(s)
+		a.connectors.editLedger(l).Legacy = 0
+		a.connectors.updateRoutes(s)
 	}
 }
 

@@ -97,7 +97,7 @@ func (a *applier) disableQoS0Queues() {
 	for _, client := range sortedKeys(scan(a.state, a.sessions)) { // the order of the receipt events is stored
 		s := a.sessions[client]
 		if len(s.rec.Zero) > 0 {
-			a.receiptsOnQoS0Drop(s)
+			a.receipts.receiptsOnQoS0Drop(s)
 			a.dropQueuedQoS0(s)
 			a.putSession(s)
 		}

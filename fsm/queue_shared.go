@@ -95,13 +95,6 @@ func (s *Store) GroupsOf(filter string) int {
 	return len(groups)
 }
 
-// Shared is PickMembers for an unknown publisher, with all nodes reachable.
-//
-// Deprecated: Use PickMembers.
-func (s *Store) Shared(topic string) []Pick {
-	return s.PickMembers(topic, "", func(string) bool { return true })
-}
-
 // PickMembers picks one online member of each share group that matches topic, to receive a QoS 0 message. It is
 // safe for concurrent use and does not block. It picks a member on a node that is not reachable only if the group
 // has no other, because the mesh keeps messages for a while in case the stream returns.

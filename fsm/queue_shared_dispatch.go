@@ -222,7 +222,7 @@ func (a *applier) moveOldest(q groupMember, allowed reassignBudget, budget *reas
 		budget.spend(w.msg)
 		a.reassignMessage(w, q.sess, choose(w.msg), &moves)
 	}
-	a.appendMoveReceipts(&moves)
+	a.receipts.appendMoveReceipts(&moves)
 	a.moveCursor(q.sess, list[len(list)-1].pos)
 	return true
 }

@@ -74,8 +74,8 @@ func (a *applier) legacyReassignOne(s *sess, n *sub, w postedMessage, ended bool
 		if ended {
 			s = nil // the end of its subscription or session is already recorded
 		}
-		a.collectMove(&given, w, s, to, p)
-		a.appendMoveReceipts(&given)
+		a.receipts.collectMove(&given, w, s, to, p)
+		a.receipts.appendMoveReceipts(&given)
 	}
 	if to.sess.rec.Owner == a.node {
 		a.emit(Event{Kind: EventAssigned, Client: to.sess.rec.Client, Pos: p})

@@ -162,14 +162,14 @@ func (a *applier) reassignFrom(m groupMember, ready func(session.Pos) bool, budg
 			f.held.remove(w.pos)
 		}
 	}
-	a.appendMoveReceipts(&given)
+	a.receipts.appendMoveReceipts(&given)
 	if done && first == 0 && s.isPlaceholder() {
 		a.endSession(s)
 		return true
 	}
 	if passed > 0 {
 		n := *m.sub
-		if n.since = passed; a.hasReceipts(s) {
+		if n.since = passed; a.receipts.hasReceipts(s) {
 			n.began = m.sub.matchesSince()
 		}
 		a.attachSub(s, &n)
@@ -195,7 +195,7 @@ func (a *applier) reassignMessage(w postedMessage, from *sess, to groupMember, m
 	}
 	failure := from.failureOf(w)
 	a.enqueueFailed(p, m, []*filter{to.sub.filter}, failure)
-	a.collectMove(moves, w, from, to, p)
+	a.receipts.collectMove(moves, w, from, to, p)
 	if to.sess.rec.Owner == a.node {
 		a.emit(Event{Kind: EventAssigned, Client: to.sess.client, Pos: p, Message: m, Picks: []Pick{to.pick()}, Number: uint64(failure.GetAloneUntil())})
 	}

@@ -51,7 +51,7 @@ func (a *applier) applySharePut(c *logpb.SharePut) {
 	}
 	a.setShareStrategy(c.Name, "")
 	a.del(namedKey(keyShare, c.Name))
-	a.disown(Object{KindShare, c.Name})
+	a.objects.disown(Object{KindShare, c.Name})
 }
 
 // setShareStrategy changes the strategy of the share groups with a name, in memory. "" restores the default.

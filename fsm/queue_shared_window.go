@@ -10,7 +10,7 @@ import (
 )
 
 // hasShareWindows reports whether share groups limit each member to its window, and keep the rest in their queues.
-func (st *state) hasShareWindows() bool { return st.level >= LevelV040 }
+func (cm *common) hasShareWindows() bool { return cm.level >= LevelV040 }
 
 // defaultWindow is the window of a connection that has not stated one. It is the default of limits.max_inflight.
 const defaultWindow = 1024
@@ -156,7 +156,7 @@ func (a *applier) applyMemberProgress(s *sess, p *logpb.SessionProgress) {
 
 // suspendMember stops the messages of a shared subscription, and returns those that it holds to its group.
 func (a *applier) suspendMember(s *sess, old *sub) {
-	a.receiptsOnUnsubscribe(s, old)
+	a.receipts.receiptsOnUnsubscribe(s, old)
 	n := &sub{Subscription: old.Subscription, filter: a.getOrCreateFilter(old.Filter), since: session.Pos(a.precedingPos()), suspended: true}
 	old.filter.remove(s)
 	a.touched = append(a.touched, old.filter)

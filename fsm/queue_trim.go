@@ -25,12 +25,12 @@ func readsQueues(e *logpb.Entry) bool {
 func (a *applier) applyTrim(c *logpb.Trim) {
 	before := session.At(a.index, 0) - 1
 	if all := min(session.Pos(c.All), before); all > 0 {
-		a.receiptsOnTrimAll(all, c.Reason)
+		a.receipts.receiptsOnTrimAll(all, c.Reason)
 		// Map order is harmless, because each session writes only its own keys.
 		for s := range a.backloggedSessions(func(int) {}) {
 			a.dropQueuedUpTo(s, all, c.Reason)
 		}
-		a.recordTrimAll(all, c.Reason)
+		a.devices.recordTrimAll(all, c.Reason)
 	}
 	for _, t := range c.Sessions {
 		if s := a.sessions[t.Client]; s != nil && s.rec.Incarnation == t.Incarnation {
@@ -39,8 +39,8 @@ func (a *applier) applyTrim(c *logpb.Trim) {
 				a.spareSharedMessages(s, to)
 			}
 			a.dropQueuedUpTo(s, to, c.Reason)
-			a.recordTrim(s, from, c.Reason)
-			a.receiptsAfterTrim(s, from, c.Reason)
+			a.devices.recordTrim(s, from, c.Reason)
+			a.receipts.receiptsAfterTrim(s, from, c.Reason)
 		}
 	}
 	if (c.Reason == TrimTotalMessages || c.Reason == TrimTotalBytes) && len(a.moved) > 0 {
@@ -55,14 +55,14 @@ func (a *applier) dropQueuedUpTo(s *sess, to session.Pos, reason uint32) {
 		return
 	}
 	if s.ledger != nil {
-		a.countTrimmed(s, to, reason)
+		a.connectors.countTrimmed(s, to, reason)
 	}
 	for p, o := range s.outbound {
 		if p > was && p <= to && !isSkipped(o) {
 			a.preserveOutState(s, o)
 		}
 	}
-	a.receiptsBeforeTrim(s, to)
+	a.receipts.receiptsBeforeTrim(s, to)
 	a.moveCursor(s, to)
 	if a.hasShareWindows() {
 		a.scheduleGroupsOf(s)

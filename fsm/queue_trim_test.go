@@ -425,7 +425,7 @@ func TestRetainedExpiry(t *testing.T) {
 	if n := len(dumpKind(t, r.store, keyRetained)); n != 2 {
 		t.Fatalf("%d retained messages are left, want c and e", n)
 	}
-	if due, _ := r.store.Due(); due != r.store.state.streams.nextDue || len(dumpKind(t, r.store, keyExpiry)) != 0 {
+	if due, _ := r.store.Due(); due != r.store.state.histories.streams.nextDue || len(dumpKind(t, r.store, keyExpiry)) != 0 {
 		t.Fatal("something other than the publisher's timeline is due")
 	}
 	// Many at once go in steps, and the next step is due at once.

@@ -114,11 +114,26 @@ func (l ReceiptFilters) selectStreams(accept func(*ReceiptFilter) bool) (ids []S
 	return ids
 }
 
+// receiptRecorder writes the receipts streams. What it knows about a connection is in the record of its session.
+type receiptRecorder struct {
+	*common
+	batch   *batch
+	filters ReceiptFilters
+
+	clients   interface{ putSession(s *sess) }
+	histories *historyTable
+	devices   interface {
+		findDevice(client string) *logpb.Device
+		takeDevice(client string) *logpb.Device
+		putDevice(client string, d *logpb.Device)
+	}
+}
+
 func acceptAllFilters(*ReceiptFilter) bool { return true }
 
-func (st *state) rebuildReceiptFilters() {
+func (rr *receiptRecorder) rebuildReceiptFilters(histories []*History) {
 	var all ReceiptFilters
-	for _, h := range st.histories {
+	for _, h := range histories {
 		for _, f := range h.Filters {
 			if h.ReceiptsSince != 0 {
 				all = append(all, ReceiptFilter{f.Filter, h.Receipts, max(f.Since, h.ReceiptsSince)})
@@ -126,34 +141,32 @@ func (st *state) rebuildReceiptFilters() {
 		}
 	}
 	slices.SortStableFunc(all, func(x, y ReceiptFilter) int { return cmp.Compare(x.Since, y.Since) })
-	st.updateVisible(func(t *visibleState) { t.receipts = all })
+	rr.filters = all
+	rr.updateVisible(func(t *visibleState) { t.receipts = all })
 }
 
 // hasReceipts reports whether receipts are recorded for s: some history must keep them, and s must belong to
 // a client. Connectors have a ledger instead.
-func (a *applier) hasReceipts(s *sess) bool {
-	return len(a.visible.receipts) > 0 && !s.isPlaceholder() && s.rec.User != ConnectorUser
+func (rr *receiptRecorder) hasReceipts(s *sess) bool {
+	return len(rr.filters) > 0 && !s.isPlaceholder() && s.rec.User != ConnectorUser
 }
 
-// precedingPos returns the position just before the next one that the current entry will allocate.
-func (a *applier) precedingPos() uint64 { return uint64(session.At(a.index, a.posOffset) - 1) }
-
-func (a *applier) appendProtoToStream(id StreamID, topic string, m proto.Message) {
-	body, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(a.body[:0], m)
-	a.body, a.err = body, cmp.Or(a.err, err)
-	a.appendToStream(id, a.lastAllocatedPos(), topic, body)
+func (ht *historyTable) appendProtoToStream(id StreamID, topic string, m proto.Message) {
+	body, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(ht.body[:0], m)
+	ht.body, ht.batch.err = body, cmp.Or(ht.batch.err, err)
+	ht.appendToStream(id, ht.lastAllocatedPos(), topic, body)
 }
 
 // recordProgressReceipts records the delivery outcomes in a connection's progress report, and updates its
 // receipt state. s is nil if the connection has lost its session; its outcomes are still recorded.
-func (a *applier) recordProgressReceipts(s *sess, p *logpb.SessionProgress) {
+func (rr *receiptRecorder) recordProgressReceipts(s *sess, p *logpb.SessionProgress) {
 	if p.Receipts != nil {
-		a.recordOutcomes(s, p)
+		rr.recordOutcomes(s, p)
 	}
 	if s == nil {
 		return
 	}
-	changed := p.Note != nil && a.updateReportedSubs(s, p.Note)
+	changed := p.Note != nil && rr.updateReportedSubs(s, p.Note)
 	if c := s.rec.Receipts; c != nil {
 		if c.Feeding != 0 && p.Receipts.GetFed() >= c.Feeding {
 			c.Feeding, changed = 0, true
@@ -165,22 +178,22 @@ func (a *applier) recordProgressReceipts(s *sess, p *logpb.SessionProgress) {
 		}
 	}
 	if changed {
-		a.putSession(s)
+		rr.clients.putSession(s)
 	}
 }
 
 // recordFinalReceipts is recordProgressReceipts for the disconnect record of a connection.
-func (a *applier) recordFinalReceipts(s *sess, c *logpb.Release) {
+func (rr *receiptRecorder) recordFinalReceipts(s *sess, c *logpb.Release) {
 	if c.Receipts != nil || s != nil && s.rec.Receipts != nil {
-		a.recordProgressReceipts(s, &logpb.SessionProgress{Client: c.Client, Epoch: c.Epoch, Cursor: c.Cursor, Receipts: c.Receipts})
+		rr.recordProgressReceipts(s, &logpb.SessionProgress{Client: c.Client, Epoch: c.Epoch, Cursor: c.Cursor, Receipts: c.Receipts})
 	}
 }
 
-func (a *applier) recordOutcomes(s *sess, p *logpb.SessionProgress) {
+func (rr *receiptRecorder) recordOutcomes(s *sess, p *logpb.SessionProgress) {
 	report := p.Receipts
-	for _, id := range a.visible.receipts.selectStreams(acceptAllFilters) {
+	for _, id := range rr.filters.selectStreams(acceptAllFilters) {
 		b := &logpb.ReceiptBatch{
-			At: a.precedingPos(), Epoch: p.Epoch, User: report.User,
+			At: rr.precedingPos(), Epoch: p.Epoch, User: report.User,
 			MissingFrom: report.MissingFrom, MissingTo: report.MissingTo, Late: s == nil && report.Final,
 		}
 		if s != nil {
@@ -192,7 +205,7 @@ func (a *applier) recordOutcomes(s *sess, p *logpb.SessionProgress) {
 			}
 		}
 		if len(b.Outcomes) > 0 || b.MissingTo != 0 || b.Late {
-			a.appendProtoToStream(id, p.Client, b)
+			rr.histories.appendProtoToStream(id, p.Client, b)
 		}
 	}
 }
@@ -222,7 +235,7 @@ func (s *Store) ReceiptState(client string) ReceiptState {
 		Queues: st.visible.withPlaceholders(client, func(*group) bool { return true }),
 	}
 	if o := st.sessions[client]; o != nil {
-		rs.Now = st.describeForReceipts(o, o.rec.Owner != "")
+		rs.Now = st.receipts.describeForReceipts(o, o.rec.Owner != "")
 	}
 	rs.Now.At = uint64(rs.Pos)
 	return rs

@@ -60,10 +60,10 @@ func (s *sess) ensureReceiptState() *logpb.ReceiptConnection {
 func (s *sess) subsKnownAsOf() uint64 { return max(s.rec.Epoch, s.rec.Receipts.GetNote().GetAsOf()) }
 
 // describeForReceipts returns an event with the cursor and subscriptions of s, and optionally its connection.
-func (st *state) describeForReceipts(s *sess, connected bool) *logpb.ReceiptEvent {
+func (rr *receiptRecorder) describeForReceipts(s *sess, connected bool) *logpb.ReceiptEvent {
 	e := &logpb.ReceiptEvent{QueueCursor: uint64(s.cursorPos())}
 	for _, n := range s.subList() {
-		if !isImportSub(n) && st.visible.receipts.Overlaps(n.Filter) {
+		if !isImportSub(n) && rr.filters.Overlaps(n.Filter) {
 			e.Subscriptions = append(e.Subscriptions, n.toReceiptProto())
 		}
 	}
@@ -93,31 +93,31 @@ func overlapsAny(subs []*logpb.ReceiptSubscription) func(*ReceiptFilter) bool {
 }
 
 // appendReceiptEvent appends e to the receipts streams of the accepted filters, and returns those streams.
-func (a *applier) appendReceiptEvent(topic string, kind ReceiptEventKind, e *logpb.ReceiptEvent, accept func(*ReceiptFilter) bool) []StreamID {
-	e.Kind, e.At = uint32(kind), a.precedingPos()
-	ids := a.visible.receipts.selectStreams(accept)
+func (rr *receiptRecorder) appendReceiptEvent(topic string, kind ReceiptEventKind, e *logpb.ReceiptEvent, accept func(*ReceiptFilter) bool) []StreamID {
+	e.Kind, e.At = uint32(kind), rr.precedingPos()
+	ids := rr.filters.selectStreams(accept)
 	for _, id := range ids {
-		a.appendProtoToStream(id, topic, e)
+		rr.histories.appendProtoToStream(id, topic, e)
 	}
 	return ids
 }
 
 // receiptsOnClaim marks in the receipt state that a new connection resumes an unfinished retained delivery.
-func (a *applier) receiptsOnClaim(s *sess) {
-	if a.hasReceipts(s) && slices.ContainsFunc(s.subSet().retaining.list(), func(n *sub) bool { return a.visible.receipts.Overlaps(n.Filter) }) {
+func (rr *receiptRecorder) receiptsOnClaim(s *sess) {
+	if rr.hasReceipts(s) && slices.ContainsFunc(s.subSet().retaining.list(), func(n *sub) bool { return rr.filters.Overlaps(n.Filter) }) {
 		s.ensureReceiptState().Feeding = s.rec.Epoch
 	}
 }
 
 // receiptsOnDisconnect records the end of the connection that still owns s. report is its node's last report, or nil.
 // The caller stores or deletes the session afterwards.
-func (a *applier) receiptsOnDisconnect(s *sess, report *logpb.ReceiptReport) {
-	if a.hasReceipts(s) {
-		e := a.describeForReceipts(s, true)
+func (rr *receiptRecorder) receiptsOnDisconnect(s *sess, report *logpb.ReceiptReport) {
+	if rr.hasReceipts(s) {
+		e := rr.describeForReceipts(s, true)
 		e.Lost = !report.GetFinal()
-		omitted := !e.Lost && report.Idle && a.omitIdleConnection(s, e)
+		omitted := !e.Lost && report.Idle && rr.omitIdleConnection(s, e)
 		subscribed, earlier := overlapsAny(e.Subscriptions), s.rec.Receipts.GetStreams()
-		a.appendReceiptEvent(ReceiptEventsTopic(s.client), ReceiptDisconnected, e, func(f *ReceiptFilter) bool {
+		rr.appendReceiptEvent(ReceiptEventsTopic(s.client), ReceiptDisconnected, e, func(f *ReceiptFilter) bool {
 			unknown := e.Incomplete || e.NotedAsOf != 0 && e.NotedAsOf < uint64(f.Since)
 			return unknown || subscribed(f) && !omitted || slices.Contains(earlier, uint64(f.Stream))
 		})
@@ -132,8 +132,8 @@ const maxIdleFilterBytes = 1024
 // record. A device that wakes every minute would otherwise fill the history. Its time then counts towards the next
 // connection's, as if it had been offline. The subscriptions of a clean session are lost with it, so the device record
 // keeps their filters, by which a query finds the messages that the device missed while it slept.
-func (a *applier) omitIdleConnection(s *sess, e *logpb.ReceiptEvent) bool {
-	if a.level < LevelV040 || s.rec.Receipts.GetTrimmedTo() != 0 {
+func (rr *receiptRecorder) omitIdleConnection(s *sess, e *logpb.ReceiptEvent) bool {
+	if rr.level < LevelV040 || s.rec.Receipts.GetTrimmedTo() != 0 {
 		return false
 	}
 	var filters []string
@@ -149,15 +149,15 @@ func (a *applier) omitIdleConnection(s *sess, e *logpb.ReceiptEvent) bool {
 	if size > maxIdleFilterBytes {
 		return false
 	}
-	d := a.findDevice(s.client)
+	d := rr.devices.findDevice(s.client)
 	if d == nil || !slices.ContainsFunc(filters, func(f string) bool { return !slices.Contains(d.IdleFilters, f) }) {
 		return true
 	}
-	earlier := IdleSubscriptions(d, a.precedingPos())
-	a.appendReceiptEvent(ReceiptEventsTopic(s.client), ReceiptUnsubscribed, earlier, overlapsAny(earlier.Subscriptions))
-	d = a.takeDevice(s.client)
+	earlier := IdleSubscriptions(d, rr.precedingPos())
+	rr.appendReceiptEvent(ReceiptEventsTopic(s.client), ReceiptUnsubscribed, earlier, overlapsAny(earlier.Subscriptions))
+	d = rr.devices.takeDevice(s.client)
 	d.IdleFilters = filters
-	a.putDevice(s.client, d)
+	rr.devices.putDevice(s.client, d)
 	return true
 }
 
@@ -172,43 +172,43 @@ func IdleSubscriptions(d *logpb.Device, at uint64) *logpb.ReceiptEvent {
 }
 
 // receiptsOnSessionEnd records the subscriptions of s in the receipts streams, just before s is deleted.
-func (a *applier) receiptsOnSessionEnd(s *sess) {
-	if a.hasReceipts(s) && s.subSet().count > 0 {
-		e := a.describeForReceipts(s, false)
-		a.appendReceiptEvent(ReceiptEventsTopic(s.client), ReceiptSessionEnded, e, overlapsAny(e.Subscriptions))
+func (rr *receiptRecorder) receiptsOnSessionEnd(s *sess) {
+	if rr.hasReceipts(s) && s.subSet().count > 0 {
+		e := rr.describeForReceipts(s, false)
+		rr.appendReceiptEvent(ReceiptEventsTopic(s.client), ReceiptSessionEnded, e, overlapsAny(e.Subscriptions))
 	}
 }
 
 // receiptsOnSubscribe marks in the receipt state that retained messages may follow a SUBSCRIBE.
-func (a *applier) receiptsOnSubscribe(s *sess, subs []*logpb.Subscription, at session.Pos) {
-	if a.hasReceipts(s) && slices.ContainsFunc(subs, func(n *logpb.Subscription) bool { return a.visible.receipts.Overlaps(n.Filter) }) {
+func (rr *receiptRecorder) receiptsOnSubscribe(s *sess, subs []*logpb.Subscription, at session.Pos) {
+	if rr.hasReceipts(s) && slices.ContainsFunc(subs, func(n *logpb.Subscription) bool { return rr.filters.Overlaps(n.Filter) }) {
 		s.ensureReceiptState().Feeding = uint64(at)
-		a.putSession(s)
+		rr.clients.putSession(s)
 	}
 }
 
 // receiptsOnResubscribe records the end of old if n replaces it with another QoS or No Local option.
 // Otherwise n inherits its start: many clients subscribe again at every connect, which needs no record.
-func (a *applier) receiptsOnResubscribe(s *sess, old, n *sub, at session.Pos) {
-	if old == nil || !a.hasReceipts(s) || !a.visible.receipts.Overlaps(n.Filter) {
+func (rr *receiptRecorder) receiptsOnResubscribe(s *sess, old, n *sub, at session.Pos) {
+	if old == nil || !rr.hasReceipts(s) || !rr.filters.Overlaps(n.Filter) {
 		return
 	}
 	if n.began = old.matchesSince(); old.QoS != n.QoS || old.NoLocal != n.NoLocal {
 		n.began = at
-		a.receiptsOnUnsubscribe(s, old)
+		rr.receiptsOnUnsubscribe(s, old)
 	}
 }
 
-func (a *applier) receiptsOnUnsubscribe(s *sess, n *sub) {
-	if a.hasReceipts(s) && a.recordEndedSubs(s, []*logpb.ReceiptSubscription{n.toReceiptProto()}) {
-		a.putSession(s)
+func (rr *receiptRecorder) receiptsOnUnsubscribe(s *sess, n *sub) {
+	if rr.hasReceipts(s) && rr.recordEndedSubs(s, []*logpb.ReceiptSubscription{n.toReceiptProto()}) {
+		rr.clients.putSession(s)
 	}
 }
 
 // recordEndedSubs appends a ReceiptUnsubscribed event, and reports whether s must be stored. s remembers the
 // streams, because the connection may still hold their messages, so its end must be recorded there too.
-func (a *applier) recordEndedSubs(s *sess, subs []*logpb.ReceiptSubscription) (changed bool) {
-	for _, id := range a.appendReceiptEvent(ReceiptEventsTopic(s.client), ReceiptUnsubscribed, &logpb.ReceiptEvent{Subscriptions: subs}, overlapsAny(subs)) {
+func (rr *receiptRecorder) recordEndedSubs(s *sess, subs []*logpb.ReceiptSubscription) (changed bool) {
+	for _, id := range rr.appendReceiptEvent(ReceiptEventsTopic(s.client), ReceiptUnsubscribed, &logpb.ReceiptEvent{Subscriptions: subs}, overlapsAny(subs)) {
 		if c := s.ensureReceiptState(); !slices.Contains(c.Streams, uint64(id)) {
 			c.Streams, changed = append(c.Streams, uint64(id)), true
 		}
@@ -218,19 +218,19 @@ func (a *applier) recordEndedSubs(s *sess, subs []*logpb.ReceiptSubscription) (c
 
 // updateReportedSubs replaces the subscriptions that a node has reported for a clean session, and records
 // those that ended. It returns false if it ignores the report, for example an outdated one.
-func (a *applier) updateReportedSubs(s *sess, note *logpb.ReceiptNote) bool {
+func (rr *receiptRecorder) updateReportedSubs(s *sess, note *logpb.ReceiptNote) bool {
 	old := s.rec.Receipts.GetNote()
-	if !a.hasReceipts(s) || note.Number <= old.GetNumber() || old.GetIncomplete() {
+	if !rr.hasReceipts(s) || note.Number <= old.GetNumber() || old.GetIncomplete() {
 		return false
 	}
 	if known := s.subsKnownAsOf(); known < note.AsOf {
 		isNewer := func(f *ReceiptFilter) bool { return known < uint64(f.Since) }
-		a.appendReceiptEvent(ReceiptEventsTopic(s.client), ReceiptNoted, &logpb.ReceiptEvent{NotedAsOf: known}, isNewer)
+		rr.appendReceiptEvent(ReceiptEventsTopic(s.client), ReceiptNoted, &logpb.ReceiptEvent{NotedAsOf: known}, isNewer)
 	}
 	note = proto.CloneOf(note)
 	added := make(map[string]*logpb.ReceiptSubscription, len(note.Subscriptions))
 	for _, n := range note.Subscriptions {
-		n.Began, added[n.Filter] = a.precedingPos(), n
+		n.Began, added[n.Filter] = rr.precedingPos(), n
 	}
 	var ended []*logpb.ReceiptSubscription
 	for _, was := range old.GetSubscriptions() {
@@ -240,21 +240,21 @@ func (a *applier) updateReportedSubs(s *sess, note *logpb.ReceiptNote) bool {
 			ended = append(ended, was)
 		}
 	}
-	a.recordEndedSubs(s, ended)
+	rr.recordEndedSubs(s, ended)
 	c := s.ensureReceiptState()
 	if c.Note = note; note.Subscribes {
-		c.Feeding = a.precedingPos()
+		c.Feeding = rr.precedingPos()
 	}
 	return true
 }
 
 // receiptsBeforeTrim saves the connection's own cursor before a trim moves that of s. A trim does not affect
 // the messages that a connection has in memory, so the saved cursor counts until it catches up.
-func (a *applier) receiptsBeforeTrim(s *sess, to session.Pos) {
-	if s.rec.Owner == "" || !a.hasReceipts(s) {
+func (rr *receiptRecorder) receiptsBeforeTrim(s *sess, to session.Pos) {
+	if s.rec.Owner == "" || !rr.hasReceipts(s) {
 		return
 	}
-	if s.rec.Receipts == nil && !slices.ContainsFunc(s.subList(), func(n *sub) bool { return a.visible.receipts.Overlaps(n.Filter) }) {
+	if s.rec.Receipts == nil && !slices.ContainsFunc(s.subList(), func(n *sub) bool { return rr.filters.Overlaps(n.Filter) }) {
 		return
 	}
 	c := s.ensureReceiptState()
@@ -262,38 +262,38 @@ func (a *applier) receiptsBeforeTrim(s *sess, to session.Pos) {
 		c.Cursor = uint64(s.cursorPos())
 	}
 	c.TrimmedTo = uint64(to)
-	a.putSession(s)
+	rr.clients.putSession(s)
 }
 
 // receiptsAfterTrim records a trim of the queue of s, if it moved the cursor beyond from.
-func (a *applier) receiptsAfterTrim(s *sess, from session.Pos, reason uint32) {
-	if s.cursorPos() > from && a.hasReceipts(s) {
+func (rr *receiptRecorder) receiptsAfterTrim(s *sess, from session.Pos, reason uint32) {
+	if s.cursorPos() > from && rr.hasReceipts(s) {
 		e := &logpb.ReceiptEvent{From: uint64(from), To: uint64(s.cursorPos()), Reason: reason}
-		a.appendReceiptEvent(ReceiptEventsTopic(s.client), ReceiptTrimmed, e, overlapsAny(a.describeForReceipts(s, false).Subscriptions))
+		rr.appendReceiptEvent(ReceiptEventsTopic(s.client), ReceiptTrimmed, e, overlapsAny(rr.describeForReceipts(s, false).Subscriptions))
 	}
 }
 
 // receiptsOnTrimAll records a trim of every queue as one event, however many sessions there are.
-func (a *applier) receiptsOnTrimAll(to session.Pos, reason uint32) {
-	a.appendReceiptEvent(ReceiptTrimsTopic, ReceiptTrimmed, &logpb.ReceiptEvent{To: uint64(to), Reason: reason}, acceptAllFilters)
+func (rr *receiptRecorder) receiptsOnTrimAll(to session.Pos, reason uint32) {
+	rr.appendReceiptEvent(ReceiptTrimsTopic, ReceiptTrimmed, &logpb.ReceiptEvent{To: uint64(to), Reason: reason}, acceptAllFilters)
 }
 
 // receiptsOnQoS0Drop records the position ranges in which QoS 0 messages were queued for a connected session,
 // before it discards them. The connection may have read those messages already.
-func (a *applier) receiptsOnQoS0Drop(s *sess) {
-	if s.rec.Owner == "" || !a.hasReceipts(s) {
+func (rr *receiptRecorder) receiptsOnQoS0Drop(s *sess) {
+	if s.rec.Owner == "" || !rr.hasReceipts(s) {
 		return
 	}
-	now := a.describeForReceipts(s, false)
+	now := rr.describeForReceipts(s, false)
 	subscribed := overlapsAny(now.Subscriptions)
-	a.appendReceiptEvent(ReceiptEventsTopic(s.client), ReceiptQoS0Dropped, &logpb.ReceiptEvent{Zero: now.Zero}, func(f *ReceiptFilter) bool {
+	rr.appendReceiptEvent(ReceiptEventsTopic(s.client), ReceiptQoS0Dropped, &logpb.ReceiptEvent{Zero: now.Zero}, func(f *ReceiptFilter) bool {
 		return subscribed(f) || slices.Contains(s.rec.Receipts.GetStreams(), uint64(f.Stream))
 	})
 }
 
 // receiptsOnRestore records a restore or recovery: the cluster may have delivered more than its state shows.
-func (a *applier) receiptsOnRestore() {
-	a.appendReceiptEvent(ReceiptRestoresTopic, ReceiptRestored, new(logpb.ReceiptEvent), acceptAllFilters)
+func (rr *receiptRecorder) receiptsOnRestore() {
+	rr.appendReceiptEvent(ReceiptRestoresTopic, ReceiptRestored, new(logpb.ReceiptEvent), acceptAllFilters)
 }
 
 // receiptMoves collects the messages reassigned within a shared subscription, for one record per member.
@@ -309,11 +309,11 @@ type receiptMoveKey struct {
 
 // collectMove adds to all that message w was reassigned to position p in the queue of another member of its
 // shared subscription, if it has receipts. from is the previous member, or nil.
-func (a *applier) collectMove(all *receiptMoves, w postedMessage, from *sess, to groupMember, p session.Pos) {
+func (rr *receiptRecorder) collectMove(all *receiptMoves, w postedMessage, from *sess, to groupMember, p session.Pos) {
 	if w.msg.Receipt == 0 {
 		return
 	}
-	f := a.visible.receipts.Of(w.msg.Topic)
+	f := rr.filters.Of(w.msg.Topic)
 	if f == nil {
 		return
 	}
@@ -321,10 +321,10 @@ func (a *applier) collectMove(all *receiptMoves, w postedMessage, from *sess, to
 	switch {
 	case to.sess.isPlaceholder():
 		all.add(f.Stream, "", arrival)
-	case a.hasReceipts(to.sess):
+	case rr.hasReceipts(to.sess):
 		all.add(f.Stream, to.sess.client, arrival)
 	}
-	if from != nil && a.hasReceipts(from) {
+	if from != nil && rr.hasReceipts(from) {
 		all.add(f.Stream, from.client, &logpb.ReceiptMove{Filter: to.sub.Filter, Pos: w.msg.Receipt, Queued: uint64(w.pos), To: to.sess.client})
 	}
 }
@@ -340,8 +340,8 @@ func (m *receiptMoves) add(stream StreamID, client string, move *logpb.ReceiptMo
 	m.lists[k] = append(m.lists[k], move)
 }
 
-func (a *applier) appendMoveReceipts(all *receiptMoves) {
+func (rr *receiptRecorder) appendMoveReceipts(all *receiptMoves) {
 	for _, k := range all.keys {
-		a.appendProtoToStream(k.stream, ReceiptMovesTopic(k.client), &logpb.ReceiptEvent{Kind: uint32(ReceiptMoved), At: a.precedingPos(), Moves: all.lists[k]})
+		rr.histories.appendProtoToStream(k.stream, ReceiptMovesTopic(k.client), &logpb.ReceiptEvent{Kind: uint32(ReceiptMoved), At: rr.precedingPos(), Moves: all.lists[k]})
 	}
 }

@@ -118,7 +118,7 @@ func (a *applier) deleteExpiredRetained() (next int64, err error) {
 			continue // replaced by one that expires at another time, or cleared
 		}
 		if topic, err := topics.TopicFromKey(r[1:]); err == nil {
-			a.countRetained(topic, 0, 0)
+			a.tenants.countRetained(topic, 0, 0)
 			a.noteRetained(topic, retainedOrigin{})
 		}
 		a.del(r)
@@ -167,7 +167,7 @@ func loadRetainedTopics(db pebble.Reader) (*nameFilter, error) {
 func (a *applier) putRetained(p session.Pos, m *session.Message) {
 	k := retainedKey(m.Topic)
 	a.updateExpiryIndex(k, m)
-	a.countRetained(m.Topic, p, RetainedSize(m))
+	a.tenants.countRetained(m.Topic, p, RetainedSize(m))
 	if len(m.Payload) == 0 {
 		a.noteRetained(m.Topic, retainedOrigin{})
 		a.del(k)

@@ -13,14 +13,14 @@ import (
 // on whichever node. The position of the claim becomes the session's epoch.
 func (a *applier) applyClaim(from owner, c *logpb.Claim, r *Result) {
 	s := a.sessions[c.Client]
-	if r.Err = a.checkConnectorClaim(c, s); r.Err != nil {
+	if r.Err = a.connectors.checkConnectorClaim(c, s); r.Err != nil {
 		return
 	}
 	if s != nil && !c.OwnsClient && a.isOtherUsersSession(s, c.User) {
 		r.Err = ErrForeignSession
 		return
 	}
-	if r.Err = a.checkTenantSession(c.Client, c.User, true); r.Err != nil {
+	if r.Err = a.tenants.checkTenantSession(c.Client, c.User, true); r.Err != nil {
 		return
 	}
 	previous := s
@@ -39,7 +39,7 @@ func (a *applier) applyClaim(from owner, c *logpb.Claim, r *Result) {
 		if s.rec.Expiry == 0 {
 			cause = SessionEndedWithConnection
 		}
-		a.recordSessionEnd(s, cause)
+		a.devices.recordSessionEnd(s, cause)
 		a.endSession(s)
 		s = nil
 	}
@@ -57,7 +57,7 @@ func (a *applier) applyClaim(from owner, c *logpb.Claim, r *Result) {
 	rec := s.rec
 	rec.Epoch = uint64(r.Pos)
 	if rec.User != c.User { // Account reads a connector's user, which never changes, without the lock.
-		a.setUserConnection(s, false) // setOwner counts it for the new user.
+		a.devices.setUserConnection(s, false) // setOwner counts it for the new user.
 		rec.User = c.User
 	}
 	rec.Expiry = c.Expiry
@@ -81,12 +81,12 @@ func (a *applier) applyClaim(from owner, c *logpb.Claim, r *Result) {
 		r.Claim = a.newClaimResult(s, present)
 	}
 	rec.Inflight = nil
-	a.receiptsOnClaim(s)
+	a.receipts.receiptsOnClaim(s)
 	a.putSession(s)
-	a.recordConnect(s, present, c)
+	a.devices.recordConnect(s, present, c)
 	a.publishPresence(s, "")
 	a.publishEMQXConnected(s, c)
-	a.recordMigratedUser(c.User)
+	a.objects.recordMigratedUser(c.User)
 }
 
 // newSession registers a session and stores its cursor, which starts at the position in rec.Incarnation.
@@ -94,7 +94,7 @@ func (a *applier) newSession(rec *logpb.Session) *sess {
 	s := &sess{client: rec.Client, incarnation: rec.Incarnation, rec: rec}
 	s.cursor.Store(rec.Incarnation)
 	a.addSession(s)
-	a.countTenantSession(s.client, 1)
+	a.tenants.countTenantSession(s.client, 1)
 	a.set(namedKey(keyCursor, rec.Client), uint64Value(rec.Incarnation))
 	return s
 }
@@ -159,7 +159,7 @@ func (a *applier) setOwner(s *sess, o *owner) {
 		a.scheduleGroupsOf(s)
 	}
 	a.indexWill(s)
-	a.countTenantConnection(s, -1)
+	a.tenants.countTenantConnection(s, -1)
 	a.countOfflineSubs(s, -1)
 	if s.rec.Owner != "" {
 		a.countConnected(s.rec.Owner, -1)
@@ -169,9 +169,9 @@ func (a *applier) setOwner(s *sess, o *owner) {
 		a.countConnected(o.node, 1)
 		s.rec.Owner, s.rec.OwnerIncarnation = o.node, o.incarnation
 	}
-	a.countTenantConnection(s, 1)
+	a.tenants.countTenantConnection(s, 1)
 	a.countOfflineSubs(s, 1)
-	a.countUserConnection(s)
+	a.devices.countUserConnection(s)
 }
 
 func (st *state) countConnected(node string, delta int) {

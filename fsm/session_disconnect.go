@@ -15,7 +15,7 @@ func (a *applier) applyRelease(c *logpb.Release, next *logpb.Claim, r *Result) {
 		return
 	}
 	s := a.sessionAtEpoch(c.Client, c.Epoch, r)
-	a.recordFinalReceipts(s, c)
+	a.receipts.recordFinalReceipts(s, c)
 	if s == nil {
 		a.applyLateRelease(c)
 		return
@@ -33,17 +33,17 @@ func (a *applier) applyRelease(c *logpb.Release, next *logpb.Claim, r *Result) {
 		cleanStart = next.CleanStart
 	}
 	a.publishEMQXDisconnected(s, disconnectReasonOf(c), cleanStart)
-	a.countExpired(s, c.Expired, session.Pos(c.Cursor))
+	a.connectors.countExpired(s, c.Expired, session.Pos(c.Cursor))
 	a.acknowledgeUpTo(s, session.Pos(c.Cursor))
 	a.advanceRetained(s, c.Replayed)
 	a.advanceHistoryReplays(s, c.Playbacks)
-	a.receiptsOnDisconnect(s, c.Receipts)
+	a.receipts.receiptsOnDisconnect(s, c.Receipts)
 	if c.Expiry != nil {
 		s.rec.Expiry = *c.Expiry
 	}
 	s.rec.Inflight = s.inflightAfterCursor(c.Inflight)
 	a.forgetUnsent(s, c.Unsent)
-	a.recordDisconnect(s, disconnectReasonOf(c), c)
+	a.devices.recordDisconnect(s, disconnectReasonOf(c), c)
 	a.recordFailures(s, c)
 	a.setOffline(s, disconnectOptions{fireWill: c.Will, grace: c.Grace, aliveUntil: c.Applied})
 }
@@ -78,7 +78,7 @@ func (a *applier) setOffline(s *sess, d disconnectOptions) {
 	}
 	expiry := max(rec.Expiry, d.grace)
 	if expiry == 0 {
-		a.recordSessionEnd(s, SessionEndedWithConnection)
+		a.devices.recordSessionEnd(s, SessionEndedWithConnection)
 		a.endSession(s)
 		return
 	}
@@ -103,7 +103,7 @@ func (a *applier) setOffline(s *sess, d disconnectOptions) {
 func (a *applier) endSession(s *sess) {
 	a.returnSkipped(s, false)
 	a.reportSkippedQoS2(s)
-	a.receiptsOnSessionEnd(s)
+	a.receipts.receiptsOnSessionEnd(s)
 	a.dropQueuedQoS0(s)
 	a.fireWill(s)
 	if a.limits.Presence == presenceRetained {
@@ -122,7 +122,7 @@ func (a *applier) endSession(s *sess) {
 		a.placeholders--
 	}
 	delete(a.sessions, client)
-	a.countTenantSession(client, -1)
+	a.tenants.countTenantSession(client, -1)
 	a.visible.sessions.Delete(client)
 	a.del(namedKey(keySession, client))
 	a.del(namedKey(keyCursor, client))
@@ -151,12 +151,12 @@ func (a *applier) applySessionEnd(c *logpb.SessionEnd, r *Result) {
 	}
 	a.notifySessionLost(s, EndByOperator)
 	if s.rec.Owner != "" {
-		a.receiptsOnDisconnect(s, nil)
+		a.receipts.receiptsOnDisconnect(s, nil)
 		a.publishPresence(s, offlineEnded)
 		a.publishEMQXDisconnected(s, ReasonSessionEnded, false)
-		a.recordDisconnect(s, ReasonSessionEnded, nil)
+		a.devices.recordDisconnect(s, ReasonSessionEnded, nil)
 	}
-	a.recordSessionEnd(s, SessionEndedByOperator)
+	a.devices.recordSessionEnd(s, SessionEndedByOperator)
 	a.endSession(s)
 }
 

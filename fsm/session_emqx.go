@@ -46,7 +46,7 @@ func (a *applier) unixMillis(stamp int64) int64 { return toWallTime(a.wallOffset
 
 // publishEMQXEvent publishes an event about the connection of s. It has the fields of all events, and then its own.
 func (a *applier) publishEMQXEvent(s *sess, event string, stamp int64, fields string) {
-	_, client := a.policy.SplitClientID(s.client)
+	_, client := a.objects.policy.SplitClientID(s.client)
 	address, protocol := "", "MQTT"
 	if remote, err := netip.ParseAddrPort(s.rec.Address); err == nil {
 		address = remote.Addr().Unmap().String()

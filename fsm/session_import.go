@@ -50,11 +50,11 @@ func (a *applier) applySessionPut(c *logpb.SessionPut, r *Result) {
 		r.Err = refused(fault.SessionReplaced, c.Client)
 		return
 	case s == nil:
-		if r.Err = a.checkTenantSession(c.Client, c.User, false); r.Err != nil {
+		if r.Err = a.tenants.checkTenantSession(c.Client, c.User, false); r.Err != nil {
 			return
 		}
 		s = a.importSession(c, r.Pos)
-		a.recordExistingSession(s)
+		a.devices.recordExistingSession(s)
 	}
 	for _, d := range c.Deposits {
 		a.enqueueImported(s, d)

@@ -21,7 +21,7 @@ const (
 )
 
 // worksInSteps reports whether all members limit the disconnects and timers of one entry.
-func (st *state) worksInSteps() bool { return st.level >= LevelV040 }
+func (cm *common) worksInSteps() bool { return cm.level >= LevelV040 }
 
 // isLost reports whether the connection of s is lost, and its disconnect is not recorded yet.
 func (s *sess) isLost() bool { return s.rec.Owner != "" && s.owner.Load() == nil }
@@ -37,7 +37,7 @@ func (st *state) detachLostConnections() (detached []*sess) {
 		if o == nil {
 			continue
 		}
-		if m := st.members[o.node]; m != nil && m.rec.Incarnation == o.incarnation {
+		if m := st.members.byName[o.node]; m != nil && m.rec.Incarnation == o.incarnation {
 			continue
 		}
 		s.owner.Store(nil)
@@ -82,12 +82,12 @@ func (a *applier) disconnectLost(limit int) {
 
 // disconnectAfterNodeDown records that the connection of s ended with its node, which triggers its will.
 func (a *applier) disconnectAfterNodeDown(s *sess) {
-	a.receiptsOnDisconnect(s, nil)
+	a.receipts.receiptsOnDisconnect(s, nil)
 	a.recordNodeLoss(s)
-	a.recordDisconnect(s, ReasonNodeDied, nil)
+	a.devices.recordDisconnect(s, ReasonNodeDied, nil)
 	a.dropQueuedQoS0(s)
 	aliveUntil := a.index
-	if m := a.members[s.rec.Owner]; m != nil {
+	if m := a.members.byName[s.rec.Owner]; m != nil {
 		aliveUntil = cmp.Or(m.rec.AliveUntil, aliveUntil)
 	}
 	if a.arrivedAsNodeFailed(s) {
@@ -99,7 +99,7 @@ func (a *applier) disconnectAfterNodeDown(s *sess) {
 // graceAfterNodeLoss returns the seconds by which the will of s is delayed if its node cannot say how the connection ended.
 // That is 0 unless the cluster has a floating address, whose holder fails together with its node.
 func (a *applier) graceAfterNodeLoss(s *sess) uint32 {
-	if m := a.members[s.rec.Owner]; m != nil && s.rec.Will != nil {
+	if m := a.members.byName[s.rec.Owner]; m != nil && s.rec.Will != nil {
 		return m.rec.WillGrace
 	}
 	return 0

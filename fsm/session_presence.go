@@ -61,7 +61,7 @@ func (a *applier) recordNodeLoss(s *sess) {
 // presenceMessage builds the JSON message that says whether a client is online. It uses no JSON library,
 // because the bytes are replicated state and must never change.
 func (a *applier) presenceMessage(s *sess, why string, stamp int64) *session.Message {
-	tenant, client := a.policy.SplitClientID(s.client)
+	tenant, client := a.objects.policy.SplitClientID(s.client)
 	b := appendJSONString(append(make([]byte, 0, 192), `{"client":`...), client)
 	if tenant != "" {
 		b = appendJSONString(append(b, `,"tenant":`...), tenant)

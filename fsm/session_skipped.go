@@ -89,7 +89,7 @@ func (a *applier) returnSkipped(s *sess, failed bool) {
 		a.reassignMessage(w, s, placeholders[g], &moves)
 		a.scheduleReassign(g)
 	}
-	a.appendMoveReceipts(&moves)
+	a.receipts.appendMoveReceipts(&moves)
 }
 
 // reportSkippedQoS2 is reportDropped for the skipped QoS 2 messages of a session that is about to end.

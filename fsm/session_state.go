@@ -48,7 +48,7 @@ type sess struct {
 	// skipped counts the states in outbound for which isSkipped is true. isStuck is set while they fill its window.
 	skipped int32
 	isStuck atomic.Bool
-	// countsForUser is set while its connection is in deviceIndex.userConnections.
+	// countsForUser is set while its connection is in deviceTable.userConnections.
 	countsForUser bool
 }
 

@@ -5,8 +5,8 @@ import "github.com/mqcluster/mqcluster/fsm/logpb"
 func (a *applier) applySubscribe(c *logpb.Subscribe, r *Result) {
 	if s := a.sessionAtEpoch(c.Client, c.Epoch, r); s != nil {
 		a.addSubscriptions(s, c.Subscriptions, r)
-		a.recordSubscribe(s, c)
-		a.receiptsOnSubscribe(s, c.Subscriptions, r.Pos)
+		a.devices.recordSubscribe(s, c)
+		a.receipts.receiptsOnSubscribe(s, c.Subscriptions, r.Pos)
 	}
 }
 
@@ -26,7 +26,7 @@ func (a *applier) addSubscriptions(s *sess, subs []*logpb.Subscription, r *Resul
 			n.filter = a.getOrCreateFilter(n.Filter)
 		}
 		n.queuesQoS0, n.playback = a.shouldQueueQoS0(s, n), a.historyReplayCursor(want, old, r.Pos)
-		a.receiptsOnResubscribe(s, old, n, r.Pos)
+		a.receipts.receiptsOnResubscribe(s, old, n, r.Pos)
 		wantsRetained := n.WantsRetained(old != nil)
 		storesProgress := n.QoS > 0 && n.filter.group == nil && s.rec.Expiry > 0 && n.playback == nil
 		// Without stored progress, only the client's own node has a use for the lookup.
@@ -52,7 +52,7 @@ func (a *applier) applyUnsubscribe(c *logpb.Unsubscribe, r *Result) {
 	if s := a.sessionAtEpoch(c.Client, c.Epoch, r); s != nil {
 		removed := s.findSubscriptions(c.Filters)
 		a.removeSubscriptions(s, c.Filters, r)
-		a.recordSubsEvent(s, DeviceUnsubscribed, removed)
+		a.devices.recordSubsEvent(s, DeviceUnsubscribed, removed)
 	}
 }
 
@@ -79,7 +79,7 @@ func (a *applier) removeSubscriptions(s *sess, filters []string, r *Result) {
 }
 
 func (a *applier) removeSubscription(edit *subsEdit, n *sub) {
-	a.receiptsOnUnsubscribe(edit.s, n)
+	a.receipts.receiptsOnUnsubscribe(edit.s, n)
 	edit.remove(n)
 	a.del(subscriptionKey(edit.s.client, n.Filter))
 	a.touched = append(a.touched, n.filter)

@@ -114,12 +114,12 @@ func (a *applier) endPreviousConn(s *sess, c *logpb.Claim, r *Result) *sess {
 // the session is resumed [MQTT-3.1.3-9], or its node grants a grace period.
 func (a *applier) takeOver(s *sess, cleanStart bool) {
 	a.notifySessionLost(s, EndTakenOver)
-	a.receiptsOnDisconnect(s, nil)
+	a.receipts.receiptsOnDisconnect(s, nil)
 	a.publishPresence(s, offlineLost)
 	a.publishEMQXDisconnected(s, ReasonTakenOver, cleanStart)
 	// Anything up to this position may have been sent to the previous connection.
 	s.rec.Horizon = uint64(a.takePos())
-	a.recordDisconnect(s, ReasonTakenOver, nil)
+	a.devices.recordDisconnect(s, ReasonTakenOver, nil)
 	a.recordDisconnectIndex(s)
 	a.dropQueuedQoS0(s)
 	if a.graceAfterNodeLoss(s) > 0 {

@@ -68,16 +68,16 @@ func (st *state) nextDue() int64 {
 	if st.retainedDue != 0 && (due == 0 || st.retainedDue < due) {
 		due = st.retainedDue
 	}
-	if st.banDue != 0 && (due == 0 || st.banDue < due) {
-		due = st.banDue
+	if st.objects.banDue != 0 && (due == 0 || st.objects.banDue < due) {
+		due = st.objects.banDue
 	}
-	if at := st.streams.nextDue; at != neverDue && (due == 0 || at < due) {
+	if at := st.histories.streams.nextDue; at != neverDue && (due == 0 || at < due) {
 		due = at
 	}
-	if at := st.nextDeviceEviction(); at != 0 && (due == 0 || at < due) {
+	if at := st.devices.nextDeviceEviction(); at != 0 && (due == 0 || at < due) {
 		due = at
 	}
-	if at := st.nextRelease(); at != 0 && (due == 0 || at < due) {
+	if at := st.delayed.nextRelease(); at != 0 && (due == 0 || at < due) {
 		due = at
 	}
 	if at := st.nextReassign(); at != 0 && (due == 0 || at < due) {

@@ -47,7 +47,7 @@ func (a *applier) fireSessionTimer(client string, at int64) (fired bool) {
 	case s == nil || s.rec.Owner != "":
 		return false
 	case at == s.rec.ExpiresAt:
-		a.recordSessionEnd(s, SessionExpired)
+		a.devices.recordSessionEnd(s, SessionExpired)
 		a.endSession(s)
 	case at == s.rec.WillAt:
 		a.fireWill(s)
@@ -71,7 +71,7 @@ func (a *applier) publishWill(client, user string, w *logpb.Will) {
 	if a.level < LevelOrder && tenant == nil {
 		canPublish = (*auth.Rights).MayPublishByName // A JWT can carry a $+ rule at any feature level.
 	}
-	if !own && !canPublish(a.policy.RightsOf(identityOf(user, client, w.Bearer)), w.Topic) {
+	if !own && !canPublish(a.objects.policy.RightsOf(identityOf(user, client, w.Bearer)), w.Topic) {
 		return
 	}
 	if planted == lateWill && a.postponeWill(client, user, w) {

@@ -134,7 +134,7 @@ func (a *applier) matchDelayedWill(s *sess) {
 // arrivedAsNodeFailed reports whether the lost connection of s began after its node was last known to work. It then must not
 // count as a return, or it would cancel the will of a neighbour that has failed with it.
 func (a *applier) arrivedAsNodeFailed(s *sess) bool {
-	m := a.members[s.rec.Owner]
+	m := a.members.byName[s.rec.Owner]
 	return m == nil || session.Pos(cmp.Or(s.rec.Arrival, s.rec.Epoch)).Index() > m.rec.AliveUntil
 }
 
@@ -194,6 +194,6 @@ func (a *applier) originOfRetained(topic string) retainedOrigin {
 // isBackWithinGrace reports whether a client whose connection the cluster has ended returns to a node in time. In a cluster
 // with a floating address, that cancels even a will with a delay of its own, which a clean start would publish.
 func (a *applier) isBackWithinGrace(s *sess, node string) bool {
-	m := a.members[node]
+	m := a.members.byName[node]
 	return m != nil && m.rec.WillGrace > 0 && s.rec.WillAfter != 0 && a.now < s.rec.Since+int64(m.rec.WillGrace)*1000
 }

@@ -37,10 +37,10 @@ func (a *applier) publishCertificate(topic string, birth *session.Message, from 
 // syncSparkplugAware follows a change of the setting sparkplug.aware. Switching it off deletes the park's
 // certificates, which would become outdated and lose the protection of their original topics. Those of tenants count
 // towards their quotas, and keep that protection until they are cleared.
-func (a *applier) syncSparkplugAware(was bool) {
-	a.policy = a.policy.WithSparkplugAware(a.limits.SparkplugAware)
-	if was && !a.limits.SparkplugAware {
-		a.delPrefix(retainedKey(auth.SparkplugCertificates))
-		a.needsSplit = true
+func (ot *objectTable) syncSparkplugAware(was bool) {
+	ot.policy = ot.policy.WithSparkplugAware(ot.limits.SparkplugAware)
+	if was && !ot.limits.SparkplugAware {
+		ot.batch.delPrefix(retainedKey(auth.SparkplugCertificates))
+		ot.batch.needsSplit = true
 	}
 }

@@ -81,7 +81,6 @@ type Store struct {
 	mu          sync.Mutex
 	state       *state
 	pendingCuts map[string]*Cut // point-in-time copies that wait for their entry, by name
-	scratch     scratch
 	// historyViewsMu is read-locked while a HistoryView is created: see streams.blockViews.
 	historyViewsMu sync.RWMutex
 
@@ -180,8 +179,8 @@ func Open(_ context.Context, cfg Config, deps Deps) (_ *Store, err error) {
 func (s *Store) installState(gen *generation, st *state) {
 	st.topicCache.Places = cmp.Or(s.cfg.TopicPlaces, topicCacheSlots)
 	st.stepSize = cmp.Or(s.cfg.StepSize, stepSize)
-	st.streams.maxOpen, st.streams.views = cmp.Or(s.cfg.maxOpenBytes, maxOpenBytes), &s.historyViewsMu
-	st.streams.blockViews()
+	st.histories.streams.maxOpen, st.histories.streams.views = cmp.Or(s.cfg.maxOpenBytes, maxOpenBytes), &s.historyViewsMu
+	st.histories.streams.blockViews()
 	s.state, st.visits = st, &s.visits
 	if gen.payloads.selfContained.Store(st.applied); s.deps.OpenLog != nil {
 		gen.payloads.maxBytes = 2 * s.cfg.MemTableBytes
@@ -194,9 +193,9 @@ func (s *Store) installState(gen *generation, st *state) {
 // reader that sees it, such as a leader waiting for a change to reach every node, sees no older state.
 func (s *Store) makeVisible() {
 	old := s.visible.Swap(s.state.visible)
-	s.policy.Store(s.state.policy) // A reader that finds a new version here looks up its tenant's rates again.
-	if s.state.accessChanged {
-		s.state.accessChanged = false
+	s.policy.Store(s.state.objects.policy) // A reader that finds a new version here looks up its tenant's rates again.
+	if a := s.state.applier; a.accessChanged {
+		a.accessChanged = false
 		s.accessChanges.Add(1)
 	}
 	s.dueAt.Store(s.state.nextDue())
@@ -204,7 +203,7 @@ func (s *Store) makeVisible() {
 	s.commands.Store(s.state.commands)
 	s.connectionChanges.Store(s.state.connectionChanges)
 	s.applied.Store(s.state.applied)
-	s.state.streams.unblockViews()
+	s.state.histories.streams.unblockViews()
 	if old != nil {
 		old.catalogue.notifyReplaced(s.state.visible.catalogue)
 	}

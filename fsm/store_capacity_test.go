@@ -56,7 +56,7 @@ func TestFitHeads(t *testing.T) {
 	fits(8*mib, large, 512*mib, large)
 	fits(mib, 10*mib)
 	_, records := copied(t, r.store)
-	if got := build(t, records).state.streams.fittedOpen; got != mib {
+	if got := build(t, records).state.histories.streams.fittedOpen; got != mib {
 		t.Errorf("a loaded state has the limit %d", got)
 	}
 	for range 5 {

@@ -68,7 +68,7 @@ const (
 	metaApplied = "Mapplied" // Raft index
 	metaStamp   = "Mstamp"   // cluster time, ms
 	metaFilter  = "Mfilter"  // the last filter ID that was assigned
-	metaLevel   = "Mlevel"   // state.reached, from LevelIdentity on
+	metaLevel   = "Mlevel"   // common.reached, from LevelIdentity on
 )
 
 // These begin the keys of the records that only a cluster with tenants has.
@@ -143,16 +143,16 @@ func kindOf(prefix byte) recordKind {
 	case keyDelayed:
 		return recordKind{name: "delayed message", fixedBytes: 16, decode: decodeProto[logpb.Delayed],
 			count: func(c *Contents) *int { return &c.Delayed },
-			load:  func(st *state, _ string, v any) { st.indexDelayed(v.(*logpb.Delayed)) }}
+			load:  func(st *state, _ string, v any) { st.delayed.indexDelayed(v.(*logpb.Delayed)) }}
 	case keyTenant:
 		return recordKind{name: "tenant", decode: decodeProto[logpb.Tenant], count: func(c *Contents) *int { return &c.Tenants },
-			load: func(st *state, k string, v any) { st.setTenant(k, v.(*logpb.Tenant)) }}
+			load: func(st *state, k string, v any) { st.tenants.setTenant(k, v.(*logpb.Tenant)) }}
 	case keyTenantRetained:
 		return recordKind{name: "retained bytes of tenant", decode: decodeNumber,
-			load: func(st *state, k string, v any) { st.loadTenantRetained(k, v.(uint64)) }, loadsLast: true}
+			load: func(st *state, k string, v any) { st.tenants.loadTenantRetained(k, v.(uint64)) }, loadsLast: true}
 	case keyTenantUsage:
 		return recordKind{name: "usage of tenant", decode: decodeProto[logpb.UsageDay],
-			load: func(st *state, _ string, v any) { st.loadUsage(v.(*logpb.UsageDay)) }}
+			load: func(st *state, _ string, v any) { st.tenants.loadUsage(v.(*logpb.UsageDay)) }}
 	case keyTenantUser:
 		return kindOf(keyUser).ofTenant()
 	case keyTenantToken:
@@ -161,90 +161,92 @@ func kindOf(prefix byte) recordKind {
 		return kindOf(keyAPIToken).ofTenant()
 	case keyUser:
 		return recordKind{name: "user", decode: decodeProto[logpb.User], count: func(c *Contents) *int { return &c.Users },
-			load: func(st *state, k string, v any) { st.users[k] = st.resolveAnswer(v.(*logpb.User)) }}
+			load: func(st *state, k string, v any) { st.objects.users[k] = st.objects.resolveAnswer(v.(*logpb.User)) }}
 	case keyClientLogin:
 		return recordKind{name: "login of user and client", hasClient: true, decode: decodeProto[logpb.User],
-			load: func(st *state, k string, v any) { st.loadClientLogin(k, v.(*logpb.User)) }}
+			load: func(st *state, k string, v any) { st.objects.loadClientLogin(k, v.(*logpb.User)) }}
 	case keyAnswer:
 		return recordKind{name: "answer of the HTTP backend", decode: decodeProto[logpb.Origin],
-			load: func(st *state, k string, v any) { st.answers[k] = &storedAnswer{grant: v.(*logpb.Origin)} }}
+			load: func(st *state, k string, v any) { st.objects.answers[k] = &storedAnswer{grant: v.(*logpb.Origin)} }}
 	case keyFormerUser:
 		return recordKind{name: "tenant of removed user", decode: decodeText,
-			load: func(st *state, k string, v any) { st.formerUsers[k] = v.(string) }}
+			load: func(st *state, k string, v any) { st.objects.formerUsers[k] = v.(string) }}
 	case keyACL:
 		return recordKind{name: "rules of", decode: decodeProto[logpb.Acl], count: func(c *Contents) *int { return &c.ACLs },
-			load: func(st *state, k string, v any) { st.acls[k] = v.(*logpb.Acl) }}
+			load: func(st *state, k string, v any) { st.objects.acls[k] = v.(*logpb.Acl) }}
 	case keyACLVersion:
 		return recordKind{name: "version of the rules", fixedBytes: 8, decode: decodeProto[logpb.AclVersion],
-			load: func(st *state, _ string, v any) { st.aclVersions = append(st.aclVersions, v.(*logpb.AclVersion)) }}
+			load: func(st *state, _ string, v any) {
+				st.objects.aclVersions = append(st.objects.aclVersions, v.(*logpb.AclVersion))
+			}}
 	case keyToken:
 		return recordKind{name: "join token", noBackup: true, decode: decodeProto[logpb.Token],
-			load: func(st *state, k string, v any) { st.tokens[k] = v.(*logpb.Token) }}
+			load: func(st *state, k string, v any) { st.tokens.codes[k] = v.(*logpb.Token) }}
 	case keyAPIToken:
 		return recordKind{name: "API token", noBackup: true, decode: decodeProto[logpb.ApiToken],
-			load: func(st *state, k string, v any) { st.setAPIToken(k, v.(*logpb.ApiToken)) }}
+			load: func(st *state, k string, v any) { st.tokens.setAPIToken(k, v.(*logpb.ApiToken)) }}
 	case keyMember:
 		return recordKind{name: "node", noBackup: true, decode: decodeProto[logpb.Member],
-			load: func(st *state, k string, v any) { st.members[k] = &member{rec: v.(*logpb.Member)} }}
+			load: func(st *state, k string, v any) { st.members.byName[k] = &member{rec: v.(*logpb.Member)} }}
 	case keyNextBatch:
 		return recordKind{name: "pack number of node", noBackup: true, decode: decodeNumber,
-			load: func(st *state, k string, v any) { st.loadNextBatch(k, v.(uint64)) }, loadsLast: true}
+			load: func(st *state, k string, v any) { st.members.loadNextBatch(k, v.(uint64)) }, loadsLast: true}
 	case keyCert:
 		return recordKind{name: "certificate", decode: decodeProto[logpb.Cert], count: func(c *Contents) *int { return &c.Certs },
-			load: func(st *state, k string, v any) { st.setCert(k, v.(*logpb.Cert)) }}
+			load: func(st *state, k string, v any) { st.certs.setCert(k, v.(*logpb.Cert)) }}
 	case keyRevocation:
 		return recordKind{name: "revocation of the certificates of", decode: decodeProto[logpb.NameRevocation],
-			load: func(st *state, k string, v any) { st.setRevocation(k, v.(*logpb.NameRevocation)) }}
+			load: func(st *state, k string, v any) { st.certs.setRevocation(k, v.(*logpb.NameRevocation)) }}
 	case keySetting:
 		return recordKind{name: "setting", decode: decodeText, count: func(c *Contents) *int { return &c.Settings },
-			load: func(st *state, k string, v any) { st.settings[k] = v.(string) }}
+			load: func(st *state, k string, v any) { st.objects.settings[k] = v.(string) }}
 	case keyShare:
 		return recordKind{name: "strategy of share group", decode: decodeText,
 			load: func(st *state, k string, v any) { st.setShareStrategy(k, ShareStrategy(v.(string))) }}
 	case keyBan:
 		return recordKind{name: "ban of", decode: decodeProto[logpb.Ban], count: func(c *Contents) *int { return &c.Bans },
-			load: func(st *state, k string, v any) { st.bans[k] = v.(*logpb.Ban) }}
+			load: func(st *state, k string, v any) { st.objects.bans[k] = v.(*logpb.Ban) }}
 	case keyAudit:
 		return recordKind{name: "audit entry", fixedBytes: 8, decode: decodeProto[logpb.Audit],
 			count: func(c *Contents) *int { return &c.Audit },
-			load:  func(st *state, _ string, v any) { st.indexAuditRecord(v.(*logpb.Audit)) }}
+			load:  func(st *state, _ string, v any) { st.audit.indexAuditRecord(v.(*logpb.Audit)) }}
 	case keySecret:
 		return recordKind{name: "secret", decode: decodeText,
-			load: func(st *state, k string, v any) { st.setSecret(k, []byte(v.(string))) }}
+			load: func(st *state, k string, v any) { st.tokens.setSecret(k, []byte(v.(string))) }}
 	case keyConnector:
 		return recordKind{name: "connector", decode: decodeProto[logpb.Connector],
-			load: func(st *state, k string, v any) { st.setConnector(k, v.(*logpb.Connector)) }}
+			load: func(st *state, k string, v any) { st.connectors.setConnector(k, v.(*logpb.Connector)) }}
 	case keyLedger:
 		return recordKind{name: "counts of connector", decode: decodeProto[logpb.Ledger],
-			load: func(st *state, k string, v any) { st.attachLedger(k, v.(*logpb.Ledger)) }, loadsLast: true}
+			load: func(st *state, k string, v any) { st.connectors.attachLedger(k, v.(*logpb.Ledger)) }, loadsLast: true}
 	case keyBirth:
 		return recordKind{name: "Sparkplug birth of connector", decode: func(v []byte) (any, error) { return len(v), nil },
-			load: func(st *state, k string, v any) { st.loadBirth(k, v.(int)) }}
+			load: func(st *state, k string, v any) { st.connectors.loadBirth(k, v.(int)) }}
 	case keyOwner:
 		return recordKind{name: "owner of", decode: decodeText, load: func(st *state, k string, v any) {
 			kind, name, _ := strings.Cut(k, "\x00")
-			st.owners[Object{kind, name}] = v.(string)
+			st.objects.owners[Object{kind, name}] = v.(string)
 		}}
 	case keyApplies:
 		return recordKind{name: "order of", decode: decodeProto[logpb.ApplyState],
-			load: func(st *state, _ string, v any) { st.applies = v.(*logpb.ApplyState) }}
+			load: func(st *state, _ string, v any) { st.objects.applies = v.(*logpb.ApplyState) }}
 	case keyHistory:
 		return recordKind{name: "history", decode: decodeHistory, count: func(c *Contents) *int { return &c.Histories },
-			load: func(st *state, _ string, v any) { st.setHistory(v.(*logpb.History)) }}
+			load: func(st *state, _ string, v any) { st.histories.setHistory(v.(*logpb.History)) }}
 	case keyRemoval:
 		return recordKind{name: "removed history", fixedBytes: 8, decode: decodeHistory,
-			load: func(st *state, _ string, v any) { st.addRemovedHistory(v.(*logpb.History)) }, loadsLast: true}
+			load: func(st *state, _ string, v any) { st.histories.addRemovedHistory(v.(*logpb.History)) }, loadsLast: true}
 	case keyStream:
 		return recordKind{name: "history stream", fixedBytes: 8, decode: decodeProto[logpb.Stream],
-			load: func(st *state, k string, v any) { st.loadStream(k, v.(*logpb.Stream)) }, loadsLast: true}
+			load: func(st *state, k string, v any) { st.histories.loadStream(k, v.(*logpb.Stream)) }, loadsLast: true}
 	case keySegment:
 		return recordKind{name: "history segment", fixedBytes: streamKeySize - 1, decode: decodeProto[logpb.Segment],
-			load: func(st *state, k string, v any) { st.loadSegment(k, v.(*logpb.Segment)) }, loadsLast: true}
+			load: func(st *state, k string, v any) { st.histories.loadSegment(k, v.(*logpb.Segment)) }, loadsLast: true}
 	case keyRecord:
 		return recordKind{name: "history record", fixedBytes: streamKeySize - 1, decode: validateStreamRecord}
 	case keyDevice:
 		return recordKind{name: "device", decode: decodeProto[logpb.Device], count: func(c *Contents) *int { return &c.Devices },
-			load: func(st *state, k string, v any) { st.loadDevice(k, v.(*logpb.Device)) }, loadsLast: true}
+			load: func(st *state, k string, v any) { st.devices.loadDevice(k, v.(*logpb.Device)) }, loadsLast: true}
 	case keyOffline:
 		return recordKind{name: "offline time of device", fixedBytes: -(offlineKeyPrefixLen - 1), decode: decodeEmpty}
 	case keyProfile:
@@ -253,13 +255,13 @@ func kindOf(prefix byte) recordKind {
 		return recordKind{name: "last connect of user", decode: decodeNumber}
 	case keyAlarm:
 		return recordKind{name: "alarm", fixedBytes: 8, decode: decodeProto[logpb.Alarm],
-			load: func(st *state, _ string, v any) { st.setAlarms(append(st.visible.alarms, v.(*logpb.Alarm))) }}
+			load: func(st *state, _ string, v any) { st.alarms.setAlarms(append(st.alarms.list, v.(*logpb.Alarm))) }}
 	case keyAlarmOptions:
 		return recordKind{name: "options of", decode: decodeProto[logpb.AlarmOptions],
-			load: func(st *state, _ string, v any) { st.setAlarmOptions(v.(*logpb.AlarmOptions)) }}
+			load: func(st *state, _ string, v any) { st.alarms.setAlarmOptions(v.(*logpb.AlarmOptions)) }}
 	case keyTopicTime:
 		return recordKind{name: "last message of topic", fixedBytes: -8, decode: decodeNumber,
-			load: func(st *state, k string, v any) { st.loadTopicTime(k, v.(uint64)) }, loadsLast: true}
+			load: func(st *state, k string, v any) { st.histories.loadTopicTime(k, v.(uint64)) }, loadsLast: true}
 	case keyWallOffset:
 		return recordKind{name: "wall time from log time", fixedBytes: 8, decode: decodeNumber, load: func(st *state, k string, v any) {
 			st.setWallOffsets(append(st.wallOffsets, wallOffset{int64(binary.BigEndian.Uint64([]byte(k))), int64(v.(uint64))}))

@@ -32,15 +32,15 @@ func loadState(db *pebble.DB, node string) (*state, error) {
 			}
 		}
 	}
-	st.refreshMembers()
+	st.members.refreshMembers()
 	st.reloadLimits()
-	st.indexBans()
-	st.policy = st.buildPolicy(uint64(session.At(st.applied, 0)))
-	st.recountTenants()
+	st.objects.indexBans()
+	st.objects.policy = st.objects.buildPolicy(uint64(session.At(st.applied, 0)))
+	st.tenants.recountTenants()
 	if err := st.loadLastPostings(db); err != nil {
 		return nil, err
 	}
-	if err := st.finishLoadingStreams(db); err != nil {
+	if err := st.histories.finishLoadingStreams(db); err != nil {
 		return nil, err
 	}
 	st.detachLostConnections()
@@ -119,7 +119,7 @@ func (st *state) loadSession(client string, r *logpb.Session) {
 	if r.Owner != "" {
 		s.owner.Store(&owner{node: r.Owner, incarnation: r.OwnerIncarnation, epoch: r.Epoch, address: r.Address})
 		st.countConnected(r.Owner, 1)
-		st.countUserConnection(s)
+		st.devices.countUserConnection(s)
 	}
 	st.indexWill(s)
 	st.addSession(s)
@@ -135,8 +135,8 @@ func (st *state) loadCursor(client string, at uint64) {
 	}
 }
 
-func (st *state) loadNextBatch(node string, next uint64) {
-	if m := st.members[node]; m != nil {
+func (mt *memberTable) loadNextBatch(node string, next uint64) {
+	if m := mt.byName[node]; m != nil {
 		m.nextBatch = next
 	}
 }
@@ -227,8 +227,8 @@ func readSummary(db pebble.Reader) (s Summary, err error) {
 	for _, key := range []byte{keyMeta, keyMember, keySetting} {
 		err = errors.Join(err, st.loadKind(db, key, kindOf(key)))
 	}
-	st.refreshMembers()
-	return Summary{st.applied, st.now, st.visible.members, st.settings}, err
+	st.members.refreshMembers()
+	return Summary{st.applied, st.now, st.visible.members, st.objects.settings}, err
 }
 
 // Inspect returns the Summary of the state in dir without changing it, or an empty one if there is no state.

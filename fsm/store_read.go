@@ -15,22 +15,22 @@ import (
 
 // Users returns the users, sorted by name.
 func (s *Store) Users() []*logpb.User {
-	return sortedRecords(s, func(st *state) map[string]*logpb.User { return st.users })
+	return sortedRecords(s, func(st *state) map[string]*logpb.User { return st.objects.users })
 }
 
 // ACLs returns the rules of every subject that has some, sorted by subject.
 func (s *Store) ACLs() []*logpb.Acl {
-	return sortedRecords(s, func(st *state) map[string]*logpb.Acl { return st.acls })
+	return sortedRecords(s, func(st *state) map[string]*logpb.Acl { return st.objects.acls })
 }
 
 // Tokens returns the join tokens, including expired ones, sorted by ID.
 func (s *Store) Tokens() []*logpb.Token {
-	return sortedRecords(s, func(st *state) map[string]*logpb.Token { return st.tokens })
+	return sortedRecords(s, func(st *state) map[string]*logpb.Token { return st.tokens.codes })
 }
 
 // APITokens returns the API tokens, including expired ones but not dashboard logins, sorted by ID.
 func (s *Store) APITokens() []*logpb.ApiToken {
-	all := sortedRecords(s, func(st *state) map[string]*logpb.ApiToken { return st.apiTokens })
+	all := sortedRecords(s, func(st *state) map[string]*logpb.ApiToken { return st.tokens.apiTokens })
 	return slices.DeleteFunc(all, func(t *logpb.ApiToken) bool { return t.Login != nil })
 }
 
@@ -49,7 +49,7 @@ func (s *Store) APIToken(id string) *logpb.ApiToken {
 
 // Certs returns the certificates that the cluster issued, sorted by serial number.
 func (s *Store) Certs() []*logpb.Cert {
-	return sortedRecords(s, func(st *state) map[string]*logpb.Cert { return st.certs })
+	return sortedRecords(s, func(st *state) map[string]*logpb.Cert { return st.certs.bySerial })
 }
 
 // EachCert yields the same certificates in no order, and does not delay apply. Periodic tasks use it.
@@ -74,7 +74,7 @@ func sortedRecords[T any](s *Store, of func(*state) map[string]T) []T {
 func (s *Store) Setting(key string) (string, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	v, ok := s.state.settings[key]
+	v, ok := s.state.objects.settings[key]
 	return v, ok
 }
 
@@ -189,6 +189,8 @@ func scan[K comparable, V any](st *state, m map[K]V) map[K]V {
 	st.visits.Add(uint64(len(m)))
 	return m
 }
+
+func (st *state) scanSessions() map[string]*sess { return scan(st, st.sessions) }
 
 // scanVisible yields all sessions without the apply lock, and counts them in SessionVisits.
 func (s *Store) scanVisible(yield func(*sess) bool) {

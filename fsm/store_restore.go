@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
@@ -117,9 +116,9 @@ func (s *Store) Found(f Founding) error {
 		n := min(len(lost), maxRestoreBatchSessions)
 		err := s.applyWithoutEntry(func(a *applier) {
 			if first {
-				a.markRestoreGaps(f.HasSegment)
-				a.receiptsOnRestore()
-				a.invalidateNodeCerts(f.SameCA)
+				a.histories.markRestoreGaps(f.HasSegment)
+				a.receipts.receiptsOnRestore()
+				a.certs.invalidateNodeCerts(f.SameCA)
 				a.dropTakeoverWills(f.DropWills)
 			}
 			for _, o := range lost[:n] {
@@ -136,9 +135,9 @@ func (s *Store) Found(f Founding) error {
 
 // applyWithoutEntry runs f like a Raft log entry at the next index, and commits it. The caller holds s.mu.
 func (s *Store) applyWithoutEntry(f func(*applier)) error {
-	gen := s.gen.Load()
-	a := &applier{state: s.state, gen: gen, db: gen.db, scratch: &s.scratch}
-	a.beginBatch(gen.db)
+	a := s.state.applier
+	a.begin(s.gen.Load())
+	defer a.reset()
 	a.index, a.posOffset = s.state.applied+1, 0
 	f(a)
 	s.state.applied++
@@ -147,14 +146,13 @@ func (s *Store) applyWithoutEntry(f func(*applier)) error {
 	if s.gc != nil {
 		s.gc.enqueueUpdate(a.gcUpdate, s.state)
 	}
-	a.reset()
 	return a.err
 }
 
 func (a *applier) disconnectAfterRestore(o *sess, f Founding) {
-	a.receiptsOnDisconnect(o, nil)
+	a.receipts.receiptsOnDisconnect(o, nil)
 	a.recordNodeLoss(o)
-	a.recordDisconnect(o, ReasonRestored, nil)
+	a.devices.recordDisconnect(o, ReasonRestored, nil)
 	a.dropQueuedQoS0(o)
 	d := disconnectOptions{fireWill: !f.DropWills, grace: f.Grace}
 	if o.rec.Will == nil || f.DropWills {
@@ -175,47 +173,33 @@ func (a *applier) dropTakeoverWills(drop bool) {
 }
 
 // invalidateNodeCerts revokes the old cluster's node and listener certificates, or deletes them if the CA is new.
-func (a *applier) invalidateNodeCerts(sameCA bool) {
-	for _, serial := range sortedKeys(a.certs) {
-		c := a.certs[serial]
+func (ct *certTable) invalidateNodeCerts(sameCA bool) {
+	for _, serial := range sortedKeys(ct.bySerial) {
+		c := ct.bySerial[serial]
 		if c.Kind == "client" || c.Revoked {
 			continue
 		}
 		if sameCA {
-			_ = a.applyCertPut(&logpb.CertPut{
+			_ = ct.applyCertPut(&logpb.CertPut{
 				Serial: c.Serial, Subject: c.Subject, Kind: c.Kind, NotBefore: c.NotBefore, NotAfter: c.NotAfter, Revoked: true,
 			})
 			continue
 		}
-		a.deleteCert(serial)
+		ct.deleteCert(serial)
 	}
 }
 
 // applyResume runs after a restore or a recovery that may have lost Raft log entries. Those may have used
 // alarm IDs, alarm revisions and ACL versions, so each of these counters skips ahead.
 func (a *applier) applyResume(c *logpb.Resume) {
-	a.limitRevocationsByTime()
+	a.certs.limitRevocationsByTime()
 	a.updateVisible(func(t *visibleState) { t.pauses = nil }) // The cluster went on running after its backup.
 	if c.Notice == nil {
 		return
 	}
 	now := uint64(max(c.Notice.Since, 0) / 1000)
-	a.storeACLVersion(&logpb.AclVersion{Version: skipAhead(a.latestACLVersion(), now), Stamp: a.now, Actor: c.Notice.Kind})
-	for _, old := range a.visible.alarms {
-		if old.Ended != 0 {
-			continue
-		}
-		rec := proto.CloneOf(old)
-		rec.Revision = uint32(skipAhead(uint64(old.Revision), now))
-		if old.Notified == old.Revision {
-			rec.Notified = rec.Revision
-		}
-		a.storeAlarm(rec)
-	}
-	notice := proto.CloneOf(c.Notice)
-	notice.Id = skipAhead(a.visible.alarms.NextID(), now)
-	a.storeAlarm(notice)
-	a.trimAlarms()
+	a.objects.storeACLVersion(&logpb.AclVersion{Version: skipAhead(a.objects.latestACLVersion(), now), Stamp: a.now, Actor: c.Notice.Kind})
+	a.alarms.resumeAlarms(c.Notice, now)
 }
 
 // skipAhead returns a counter value beyond any that lost Raft log entries may have used. It is now, the Unix

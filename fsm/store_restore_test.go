@@ -164,9 +164,9 @@ func issueIdentifiers(r *tape) map[string][]uint64 {
 		r.mustApply(alarmItem(&logpb.Alarm{Id: 1, Revision: r.store.Alarms().Find(1).Revision + 1, Key: "active"}))
 		note("revision of an active alarm", uint64(r.store.Alarms().Find(1).Revision))
 		r.allow("user:"+name, "allow both #")
-		note("ACL version", r.store.state.latestACLVersion())
+		note("ACL version", r.store.state.objects.latestACLVersion())
 		r.mustApply(&logpb.Item{Kind: &logpb.Item_AuditPut{AuditPut: &logpb.AuditPut{By: by(name)}}})
-		note("audit index", uint64(r.store.state.audit[len(r.store.state.audit)-1].pos))
+		note("audit index", uint64(r.store.state.audit.changes[len(r.store.state.audit.changes)-1].pos))
 		stream := r.defineHistory(&logpb.HistoryPut{Name: name, Filters: []string{name}})
 		note("history stream", uint64(stream))
 		r.mustApply(operatorMessage(name, "payload"))
@@ -211,7 +211,7 @@ func TestRestoreRevivesNoSecret(t *testing.T) {
 	backup := old.backup()
 	join := &logpb.Item{Kind: &logpb.Item_TokenSpend{TokenSpend: &logpb.TokenSpend{Id: "join", Hash: codeHash(), KeyHash: []byte("key")}}}
 	usable := func(r *tape) [4]bool {
-		return [4]bool{r.enrolDevice("code", "k1") == nil, r.admin("a", join).Err == nil, r.store.APIToken("token") != nil, r.store.state.apiTokens["login"] != nil}
+		return [4]bool{r.enrolDevice("code", "k1") == nil, r.admin("a", join).Err == nil, r.store.APIToken("token") != nil, r.store.state.tokens.apiTokens["login"] != nil}
 	}
 	if got := usable(old); got != [4]bool{true, true, true, true} {
 		t.Fatalf("code, join token, API token and login before the restore: %v", got)

@@ -31,6 +31,38 @@ type Tenants struct {
 	prefixes tenancy.Prefixes
 }
 
+// tenantTable holds the tenants, and enforces their boundaries and quotas.
+type tenantTable struct {
+	*common
+	batch *batch
+	Tenants
+	usage map[string][]*logpb.UsageDay // by tenant, oldest first; the slices are never changed in place
+	// dueIntakes has the intakes of each tenant that have grown since its last check for a flood; not stored.
+	dueIntakes map[*tenantCounts][]*intake
+	retained   map[retainedOfTenant]countedRetained // the tenants' retained messages that this batch sets
+
+	sessions  map[string]*sess
+	objects   *objectRecords
+	histories *historyTable
+	tokens    *tokenTable
+	delayed   *delayedQueue
+	editor    interface {
+		beginBulkChange(changes int)
+		endBulkChange()
+		storeUserAndUpdatePolicy(u *logpb.User)
+		applyUserRemove(c *logpb.UserRemove) error
+		setACLs(puts ...*logpb.AclPut) (changes []*logpb.AclChange)
+		disown(o Object)
+	}
+	clients interface {
+		scanSessions() map[string]*sess
+		backloggedSessions(pause func(subs int)) map[*sess]struct{}
+		catchUpSession(it *logpb.Item)
+		applySessionEnd(c *logpb.SessionEnd, r *Result)
+	}
+	devices interface{ removeDeviceIfAny(client string) }
+}
+
 // Tenants returns the cluster's tenants. It does not block.
 func (s *Store) Tenants() Tenants { return s.visible.Load().tenants }
 
@@ -134,30 +166,30 @@ func DefaultTenantRules() []auth.Rule {
 	return []auth.Rule{{Allow: true, Action: auth.Subscribe, Filter: tenancy.BroadcastFilter}, {Action: auth.Both, Filter: "#"}}
 }
 
-func (a *applier) applyTenantPut(c *logpb.TenantPut, at session.Pos) error {
-	next, err := a.tenants.After(c)
-	if err = cmp.Or(err, a.checkFirstTenant()); err != nil {
+func (tt *tenantTable) applyTenantPut(c *logpb.TenantPut, at session.Pos) error {
+	next, err := tt.After(c)
+	if err = cmp.Or(err, tt.checkFirstTenant()); err != nil {
 		return err
 	}
-	rec, isNew := next.Get(c.Name).Tenant, a.tenants.Get(c.Name) == nil
+	rec, isNew := next.Get(c.Name).Tenant, tt.Get(c.Name) == nil
 	if rec.Version = uint64(at); isNew {
-		rec.Created, rec.CreatedAt = uint64(at), a.now
+		rec.Created, rec.CreatedAt = uint64(at), tt.now
 	}
-	a.storeTenantAndUpdatePolicy(c.Name, rec)
+	tt.storeTenantAndUpdatePolicy(c.Name, rec)
 	if isNew && !c.NoDefaultRules {
-		a.setACLs(&logpb.AclPut{Subject: tenancy.Subject(c.Name, auth.Everyone), Rules: RuleRecords(DefaultTenantRules())})
+		tt.editor.setACLs(&logpb.AclPut{Subject: tenancy.Subject(c.Name, auth.Everyone), Rules: RuleRecords(DefaultTenantRules())})
 	}
 	return nil
 }
 
 // checkFirstTenant refuses the first tenant while a client of the park has an ID that tenants reserve. From then on, no
 // such session can be created.
-func (st *state) checkFirstTenant() error {
-	if st.tenants.Any() {
+func (tt *tenantTable) checkFirstTenant() error {
+	if tt.Any() {
 		return nil
 	}
 	var reserved []string
-	for client := range scan(st, st.sessions) {
+	for client := range tt.clients.scanSessions() {
 		if strings.HasPrefix(client, tenancy.Root) {
 			reserved = append(reserved, client)
 		}
@@ -168,38 +200,38 @@ func (st *state) checkFirstTenant() error {
 	return nil
 }
 
-func (a *applier) applyTenantSuspend(c *logpb.TenantSuspend, at session.Pos) error {
-	t, err := a.tenants.find(c.Name)
+func (tt *tenantTable) applyTenantSuspend(c *logpb.TenantSuspend, at session.Pos) error {
+	t, err := tt.find(c.Name)
 	if err != nil {
 		return err
 	}
 	rec := proto.CloneOf(t.Tenant)
 	rec.Suspended, rec.Version = c.Suspended, uint64(at)
-	a.storeTenantAndUpdatePolicy(c.Name, rec)
+	tt.storeTenantAndUpdatePolicy(c.Name, rec)
 	return nil
 }
 
-func (a *applier) storeTenantAndUpdatePolicy(name string, rec *logpb.Tenant) {
-	a.storeTenant(name, rec)
-	a.policy = a.policy.WithTenants(a.tenants.forPolicy())
-	a.emit(Event{Kind: EventPolicy})
+func (tt *tenantTable) storeTenantAndUpdatePolicy(name string, rec *logpb.Tenant) {
+	tt.storeTenant(name, rec)
+	tt.objects.policy = tt.objects.policy.WithTenants(tt.forPolicy())
+	tt.batch.emit(Event{Kind: EventPolicy})
 }
 
 // storeTenant stores the record of a tenant, or deletes it if rec is nil.
-func (a *applier) storeTenant(name string, rec *logpb.Tenant) {
-	if a.setTenant(name, rec); rec == nil {
-		a.del(namedKey(keyTenant, name))
+func (tt *tenantTable) storeTenant(name string, rec *logpb.Tenant) {
+	if tt.setTenant(name, rec); rec == nil {
+		tt.batch.del(namedKey(keyTenant, name))
 	} else {
-		a.setProto(namedKey(keyTenant, name), rec)
+		tt.batch.setProto(namedKey(keyTenant, name), rec)
 	}
 }
 
-func (st *state) setTenant(name string, rec *logpb.Tenant) {
-	if old := st.tenants.Get(name); old != nil && rec == nil {
-		delete(st.dueIntakes, old.counts)
+func (tt *tenantTable) setTenant(name string, rec *logpb.Tenant) {
+	if old := tt.Get(name); old != nil && rec == nil {
+		delete(tt.dueIntakes, old.counts)
 	}
-	st.tenants = st.tenants.with(name, rec)
-	st.updateVisible(func(t *visibleState) { t.tenants = st.tenants })
+	tt.Tenants = tt.with(name, rec)
+	tt.updateVisible(func(t *visibleState) { t.tenants = tt.Tenants })
 }
 
 // A version without tenants ignores fields that it does not know, and would take a tenant's users, codes and API tokens

@@ -29,15 +29,15 @@ func countRules(rules []*logpb.Rule) (n int64) {
 // tenantCheck finds out, without changing the state, whether a sequence of commands respects the tenants' boundaries and
 // limits. The proposer checks the boundaries too, but an object may have changed hands since.
 type tenantCheck struct {
-	st      *state
+	table   *tenantTable
 	tenants Tenants // after the commands so far
 	// users and rules are how many each tenant gains.
 	users, rules map[string]int64
 }
 
 // checkTenants returns the refusal for commands that are applied together, or nil.
-func (st *state) checkTenants(items ...*logpb.Item) error {
-	x := tenantCheck{st, st.tenants, map[string]int64{}, map[string]int64{}}
+func (tt *tenantTable) checkTenants(items ...*logpb.Item) error {
+	x := tenantCheck{tt, tt.Tenants, map[string]int64{}, map[string]int64{}}
 	for _, it := range items {
 		if err := x.add(it); err != nil {
 			return err
@@ -60,7 +60,7 @@ func (st *state) checkTenants(items ...*logpb.Item) error {
 func (s *Store) CheckTenants(c *logpb.Apply) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.state.checkTenants(&logpb.Item{Kind: &logpb.Item_Apply{Apply: c}})
+	return s.state.tenants.checkTenants(&logpb.Item{Kind: &logpb.Item_Apply{Apply: c}})
 }
 
 func (x *tenantCheck) add(it *logpb.Item) (err error) {
@@ -78,32 +78,32 @@ func (x *tenantCheck) add(it *logpb.Item) (err error) {
 		}
 	case *logpb.Item_TenantPut:
 		if !x.tenants.Any() {
-			err = x.st.checkFirstTenant()
+			err = x.table.checkFirstTenant()
 		}
 		if err == nil {
 			x.tenants, err = x.tenants.After(k.TenantPut)
 		}
 	case *logpb.Item_UserPut:
 		if x.addUser(it.Tenant, k.UserPut.Name); !k.UserPut.Update && !k.UserPut.TakeName {
-			err = x.st.checkNewUser(it.Tenant, k.UserPut.Name)
+			err = x.table.checkNewUser(it.Tenant, k.UserPut.Name)
 		}
 	case *logpb.Item_UserLearn:
 		if x.addUser(it.Tenant, k.UserLearn.Name); len(k.UserLearn.Forget) == 0 {
-			err = x.st.checkNewUser(it.Tenant, k.UserLearn.Name)
+			err = x.table.checkNewUser(it.Tenant, k.UserLearn.Name)
 		}
 	case *logpb.Item_UserRemove:
-		x.users[x.st.users[k.UserRemove.Name].GetTenant()]--
+		x.users[x.table.objects.users[k.UserRemove.Name].GetTenant()]--
 	case *logpb.Item_AclPut:
 		if tenant, _ := tenancy.SplitSubject(k.AclPut.Subject); tenant != "" {
 			_, err = x.tenants.find(tenant)
-			x.rules[tenant] += countRules(k.AclPut.Rules) - countRules(x.st.acls[k.AclPut.Subject].GetRules())
+			x.rules[tenant] += countRules(k.AclPut.Rules) - countRules(x.table.objects.acls[k.AclPut.Subject].GetRules())
 		}
 	}
 	return err
 }
 
 func (x *tenantCheck) addUser(tenant, name string) {
-	if x.st.users[name] == nil {
+	if x.table.objects.users[name] == nil {
 		x.users[tenant]++
 	}
 }
@@ -114,27 +114,27 @@ func (x *tenantCheck) checkOwner(it *logpb.Item) error {
 		return err
 	}
 	name := cmp.Or(it.GetUserPut().GetName(), it.GetUserLearn().GetName(), it.GetUserRemove().GetName(), it.GetCertRevoke().GetSubject())
-	if u := x.st.users[name]; u != nil && u.Tenant != it.Tenant {
+	if u := x.table.objects.users[name]; u != nil && u.Tenant != it.Tenant {
 		return refused(fault.TenantDiffers, name)
 	}
-	if c := it.GetTokenRevoke(); c != nil && x.st.tokens[c.Id].GetTenant() != it.Tenant {
+	if c := it.GetTokenRevoke(); c != nil && x.table.tokens.codes[c.Id].GetTenant() != it.Tenant {
 		return refused(fault.TokenNotFound, c.Id)
 	}
-	if c := it.GetApiTokenRemove(); c != nil && x.st.apiTokens[c.Id].GetTenant() != it.Tenant {
+	if c := it.GetApiTokenRemove(); c != nil && x.table.tokens.apiTokens[c.Id].GetTenant() != it.Tenant {
 		return refused(fault.APITokenNotFound, c.Id)
 	}
 	return nil
 }
 
 // checkCodeLimit refuses another enrolment code of a tenant that has too many. It deletes the tenant's expired ones.
-func (a *applier) checkCodeLimit(tenant string) error {
+func (tt *tokenTable) checkCodeLimit(tenant string) error {
 	if tenant == "" {
 		return nil
 	}
 	n := 0
-	for _, t := range a.tokens {
-		if t.Tenant == tenant && t.ExpiresAt <= a.now {
-			a.deleteToken(t)
+	for _, t := range tt.codes {
+		if t.Tenant == tenant && t.ExpiresAt <= tt.now {
+			tt.deleteToken(t)
 		} else if t.Tenant == tenant {
 			n++
 		}
@@ -146,12 +146,12 @@ func (a *applier) checkCodeLimit(tenant string) error {
 }
 
 // checkTenantEnrolment returns an error if the tenant of a code, or that of the name, keeps a device from enrolling.
-func (st *state) checkTenantEnrolment(code *logpb.Token, name string) error {
-	switch t, u := st.tenants.Get(code.Tenant), st.users[name]; {
+func (tt *tenantTable) checkTenantEnrolment(code *logpb.Token, name string) error {
+	switch t, u := tt.Get(code.Tenant), tt.objects.users[name]; {
 	case t != nil && t.Suspended:
 		return refused(fault.TenantSuspended, t.Name)
 	case u == nil:
-		return cmp.Or(st.checkNewUser(code.Tenant, name), t.CheckUsers(1))
+		return cmp.Or(tt.checkNewUser(code.Tenant, name), t.CheckUsers(1))
 	case u.Tenant != code.Tenant:
 		return refused(fault.EnrolNameTaken, u.Name)
 	}
@@ -160,12 +160,12 @@ func (st *state) checkTenantEnrolment(code *logpb.Token, name string) error {
 
 // checkTenantSession returns an error if a user must not have the session of a stored client ID. With connects, it also
 // checks the quota of connections.
-func (st *state) checkTenantSession(client, user string, connects bool) error {
-	if !st.tenants.Any() {
+func (tt *tenantTable) checkTenantSession(client, user string, connects bool) error {
+	if !tt.Any() {
 		return nil
 	}
 	name, _ := tenancy.SplitClientID(client)
-	switch t, u, s := st.tenants.Get(name), st.users[user], st.sessions[client]; {
+	switch t, u, s := tt.Get(name), tt.objects.users[user], tt.sessions[client]; {
 	case t == nil && strings.HasPrefix(client, tenancy.Root):
 		return refused(fault.TenantClientID, client)
 	case u != nil && u.Tenant != name && user != ConnectorUser: // The user has moved since its login.

@@ -108,51 +108,51 @@ func (t *Tenant) RetainedRoom() (forNewTopic, forReplacement bool) {
 }
 
 // recountTenants computes the counts of a state that has just been loaded.
-func (st *state) recountTenants() {
-	if !st.tenants.Any() {
+func (tt *tenantTable) recountTenants() {
+	if !tt.Any() {
 		return
 	}
-	for _, s := range st.sessions {
-		if t := st.tenants.OfClient(s.client); t != nil {
+	for _, s := range tt.sessions {
+		if t := tt.OfClient(s.client); t != nil {
 			t.counts.sessions.add(1)
 		}
-		st.countTenantConnection(s, 1)
+		tt.countTenantConnection(s, 1)
 	}
-	for _, u := range st.users {
-		st.countTenantUser(u, 1)
+	for _, u := range tt.objects.users {
+		tt.countTenantUser(u, 1)
 	}
-	for subject, acl := range st.acls {
-		st.countTenantRules(subject, countRules(acl.Rules))
+	for subject, acl := range tt.objects.acls {
+		tt.countTenantRules(subject, countRules(acl.Rules))
 	}
 }
 
-func (a *applier) countTenantSession(client string, delta int64) {
-	t := a.tenants.OfClient(client)
+func (tt *tenantTable) countTenantSession(client string, delta int64) {
+	t := tt.OfClient(client)
 	if t == nil {
 		return
 	}
 	if t.counts.sessions.add(delta); !t.HadSession {
 		rec := proto.CloneOf(t.Tenant)
 		rec.HadSession = true
-		a.storeTenant(t.Name, rec)
+		tt.storeTenant(t.Name, rec)
 	}
 }
 
 // countTenantConnection adds delta to the connections of the tenant of s, if s is connected.
-func (st *state) countTenantConnection(s *sess, delta int64) {
-	if t := st.tenants.OfClient(s.client); t != nil && s.rec.Owner != "" {
+func (tt *tenantTable) countTenantConnection(s *sess, delta int64) {
+	if t := tt.OfClient(s.client); t != nil && s.rec.Owner != "" {
 		t.counts.connections.add(delta)
 	}
 }
 
-func (st *state) countTenantUser(u *logpb.User, delta int64) {
-	if t := st.tenants.Get(u.GetTenant()); t != nil {
+func (tt *tenantTable) countTenantUser(u *logpb.User, delta int64) {
+	if t := tt.Get(u.GetTenant()); t != nil {
 		t.counts.users.add(delta)
 	}
 }
 
-func (st *state) countTenantRules(subject string, delta int64) {
-	if name, _ := tenancy.SplitSubject(subject); st.tenants.Get(name) != nil {
-		st.tenants.Get(name).counts.rules += delta
+func (tt *tenantTable) countTenantRules(subject string, delta int64) {
+	if name, _ := tenancy.SplitSubject(subject); tt.Get(name) != nil {
+		tt.Get(name).counts.rules += delta
 	}
 }

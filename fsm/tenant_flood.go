@@ -39,9 +39,9 @@ type floodWatch struct {
 }
 
 // markIntakeDue makes the next checkIntakes of t examine in.
-func (st *state) markIntakeDue(t *Tenant, in *intake) {
+func (tt *tenantTable) markIntakeDue(t *Tenant, in *intake) {
 	if !in.isDue {
-		in.isDue, st.dueIntakes[t.counts] = true, append(st.dueIntakes[t.counts], in)
+		in.isDue, tt.dueIntakes[t.counts] = true, append(tt.dueIntakes[t.counts], in)
 	}
 }
 
@@ -54,9 +54,9 @@ type currentFlood struct {
 }
 
 // checkIntakes restarts the due intakes of t whose messages have left, and throttles t if the others are a flood.
-func (st *state) checkIntakes(t *Tenant, db pebble.Reader) {
+func (tt *tenantTable) checkIntakes(t *Tenant, db pebble.Reader) {
 	w, targets := &t.counts.floods, map[floodTarget]bool{}
-	for _, in := range st.dueIntakes[t.counts] {
+	for _, in := range tt.dueIntakes[t.counts] {
 		in.isDue = false
 		isKept := false
 		if in.filter != nil {
@@ -65,25 +65,25 @@ func (st *state) checkIntakes(t *Tenant, db pebble.Reader) {
 					isKept, targets[floodTarget{client: s.client}] = true, true
 				}
 			}
-		} else if s := st.streams.byID[in.Stream]; s != nil && s.Trimmed.Pos < in.First {
+		} else if s := tt.histories.streams.byID[in.Stream]; s != nil && s.Trimmed.Pos < in.First {
 			isKept, targets[floodTarget{stream: in.Stream}] = true, true
 		}
 		if !isKept {
 			in.restart()
 		}
 	}
-	delete(st.dueIntakes, t.counts)
+	delete(tt.dueIntakes, t.counts)
 	w.unchecked = Volume{}
-	st.updateThrottle(t, st.now)
+	tt.updateThrottle(t, tt.now)
 	for target := range targets {
 		if w.current != nil {
 			return
 		}
 		// Measuring the other messages reads the store, so it is done only if a full target would be flooded.
-		share := st.shareOf(t, target)
-		if st.findFlood(t, share, share.limit, st.now) != nil {
-			w.current = &currentFlood{floodTarget: target, others: st.othersIn(target, share, db), pauseEnds: st.now + floodPause.Milliseconds()}
-			st.updateThrottle(t, st.now)
+		share := tt.shareOf(t, target)
+		if tt.findFlood(t, share, share.limit, tt.now) != nil {
+			w.current = &currentFlood{floodTarget: target, others: tt.othersIn(target, share, db), pauseEnds: tt.now + floodPause.Milliseconds()}
+			tt.updateThrottle(t, tt.now)
 		}
 	}
 }
@@ -96,17 +96,17 @@ func (s *Store) ReviewFloods(now int64) {
 		}
 		s.mu.Lock()
 		if t = s.state.tenants.Get(name); t != nil { // The state may have been replaced meanwhile.
-			s.state.updateThrottle(t, max(now, s.state.now))
+			s.state.tenants.updateThrottle(t, max(now, s.state.now))
 		}
 		s.mu.Unlock()
 	}
 }
 
 // updateThrottle throttles t if it has a current flood, unless it has kept to its usual traffic since the pause.
-func (st *state) updateThrottle(t *Tenant, now int64) {
+func (tt *tenantTable) updateThrottle(t *Tenant, now int64) {
 	var flood *Flood
 	if w := &t.counts.floods; w.current != nil {
-		if flood = st.findFlood(t, st.shareOf(t, w.current.floodTarget), w.current.others, now); flood == nil {
+		if flood = tt.findFlood(t, tt.shareOf(t, w.current.floodTarget), w.current.others, now); flood == nil {
 			w.current = nil
 		} else if seconds := float64(now-w.current.pauseEnds) / 1000; w.current.later.isUsual(seconds, flood.MessageRate, flood.ByteRate) {
 			flood = nil
@@ -121,11 +121,11 @@ func (v Volume) isUsual(periods float64, messages, payload int64) bool {
 }
 
 // findFlood returns the flood that a share of t amounts to, or nil.
-func (st *state) findFlood(t *Tenant, share tenantShare, others Volume, now int64) *Flood {
+func (tt *tenantTable) findFlood(t *Tenant, share tenantShare, others Volume, now int64) *Flood {
 	if !share.isExceeded(others) {
 		return nil
 	}
-	messages, payload := usualDay(st.usage[t.Name], time.UnixMilli(st.wallTime()).UTC().Format(time.DateOnly))
+	messages, payload := usualDay(tt.usage[t.Name], time.UnixMilli(tt.wallTime()).UTC().Format(time.DateOnly))
 	// The extra day lets a tenant send a day's traffic at any time of the day.
 	if days := 1 + float64(now-share.since)/1000/secondsPerDay; share.own.isUsual(days, messages, payload) {
 		return nil

@@ -43,18 +43,18 @@ func (s tenantShare) isExceeded(others Volume) bool {
 		exceeds(s.own.Bytes, others.Bytes, s.limit.Bytes, minFloodBytes)
 }
 
-func (st *state) shareOf(t *Tenant, target floodTarget) tenantShare {
-	if s := st.sessions[target.client]; target.stream == 0 && s != nil {
-		return st.shareOfQueue(t, s)
+func (tt *tenantTable) shareOf(t *Tenant, target floodTarget) tenantShare {
+	if s := tt.sessions[target.client]; target.stream == 0 && s != nil {
+		return tt.shareOfQueue(t, s)
 	}
-	if s := st.streams.byID[target.stream]; s != nil {
-		return st.shareOfHistory(t, s)
+	if s := tt.histories.streams.byID[target.stream]; s != nil {
+		return tt.shareOfHistory(t, s)
 	}
 	return tenantShare{}
 }
 
-func (st *state) shareOfQueue(t *Tenant, s *sess) tenantShare {
-	share := tenantShare{queue: s.client, limit: st.queueLimitsOf(s), since: st.now}
+func (tt *tenantTable) shareOfQueue(t *Tenant, s *sess) tenantShare {
+	share := tenantShare{queue: s.client, limit: tt.queueLimitsOf(s), since: tt.now}
 	for _, n := range s.subList() {
 		if in := n.filter.intakes[t.Name]; in != nil && s.queuesAllOf(n, in) {
 			share.own.add(in.Volume)
@@ -82,19 +82,19 @@ func (s *sess) queuesForOthers(t *Tenant) bool {
 func (t *Tenant) contains(filter string) bool { return tenancy.PrefixLen(t.Namespace, filter) > 0 }
 
 // queueLimitsOf returns how many messages and bytes the queue of s can hold.
-func (st *state) queueLimitsOf(s *sess) Volume {
-	l := &st.limits
+func (tt *tenantTable) queueLimitsOf(s *sess) Volume {
+	l := &tt.limits
 	messages, bytes := l.MaxMessages, l.MaxBytes
-	if c, _ := st.visible.connectorForClient(s.client); c != nil {
+	if c, _ := tt.visible.connectorForClient(s.client); c != nil {
 		messages, bytes = cmp.Or(c.Put.MaxMessages, l.TotalMessages), cmp.Or(c.Put.MaxBytes, l.TotalBytes)
 	}
 	return Volume{Messages: min(messages, l.TotalMessages), Bytes: min(bytes, l.TotalBytes)}
 }
 
 // shareOfHistory requires that the history is half full, because an intake is not compressed.
-func (st *state) shareOfHistory(t *Tenant, s *mutableStream) tenantShare {
+func (tt *tenantTable) shareOfHistory(t *Tenant, s *mutableStream) tenantShare {
 	in := s.intakeOn(t)
-	isForOthers := slices.ContainsFunc(findHistory(st.histories, s.History).Filters, func(f HistoryFilter) bool { return !t.contains(f.Filter) })
+	isForOthers := slices.ContainsFunc(findHistory(tt.histories.list, s.History).Filters, func(f HistoryFilter) bool { return !t.contains(f.Filter) })
 	if !isForOthers || s.bytesWithReceipts()+in.Delayed < s.MaxBytes/2 || s.Trimmed.Pos >= in.First {
 		return tenantShare{}
 	}
@@ -103,17 +103,17 @@ func (st *state) shareOfHistory(t *Tenant, s *mutableStream) tenantShare {
 
 // othersIn returns what a target holds besides a tenant's share. That is zero if the target is dropping messages
 // already, because throttling every tenant would not save those.
-func (st *state) othersIn(target floodTarget, share tenantShare, db pebble.Reader) Volume {
+func (tt *tenantTable) othersIn(target floodTarget, share tenantShare, db pebble.Reader) Volume {
 	var all Volume
-	if s := st.streams.byID[target.stream]; s != nil {
-		droppedForSize := s.TrimmedTime > s.NotBefore && (s.MaxAge == 0 || st.wallTime()-s.TrimmedTime < s.MaxAge.Milliseconds())
+	if s := tt.histories.streams.byID[target.stream]; s != nil {
+		droppedForSize := s.TrimmedTime > s.NotBefore && (s.MaxAge == 0 || tt.wallTime()-s.TrimmedTime < s.MaxAge.Milliseconds())
 		if droppedForSize {
 			return Volume{}
 		}
 		all.Bytes = s.bytesWithReceipts()
 	} else {
 		isFull := func(n, limit uint64) bool { return n >= trimTarget(trimTarget(limit)) }
-		if all = estimateBacklog(db, st.sessions[target.client]); isFull(all.Messages, share.limit.Messages) || isFull(all.Bytes, share.limit.Bytes) {
+		if all = estimateBacklog(db, tt.sessions[target.client]); isFull(all.Messages, share.limit.Messages) || isFull(all.Bytes, share.limit.Bytes) {
 			return Volume{}
 		}
 	}

@@ -22,34 +22,34 @@ func CheckNewUser(p *auth.Policy, tenant, name string) error {
 	return nil
 }
 
-func (st *state) checkNewUser(tenant, name string) error {
-	if st.reached < LevelV060 {
+func (tt *tenantTable) checkNewUser(tenant, name string) error {
+	if tt.reached < LevelV060 {
 		return nil
 	}
-	return CheckNewUser(st.policy, tenant, name)
+	return CheckNewUser(tt.objects.policy, tenant, name)
 }
 
 // rememberFormerUser records the tenant of a user that is being removed. Its device may still have a certificate or a
 // JWT, and would otherwise return as a client of the park. A name with the tenant's prefix needs none while the
 // tenant's own record stays, so a tenant's administrator cannot add any number of them.
-func (a *applier) rememberFormerUser(u *logpb.User) {
-	t := a.tenants.Get(u.Tenant)
-	if t == nil || a.reached < LevelV050 {
+func (ot *objectTable) rememberFormerUser(u *logpb.User) {
+	t := ot.tenants.Get(u.Tenant)
+	if t == nil || ot.reached < LevelV050 {
 		return
 	}
-	if strings.HasPrefix(u.Name, tenancy.UserPrefix(t.Name)) && (!t.Removing || a.wasUsed(t)) {
+	if strings.HasPrefix(u.Name, tenancy.UserPrefix(t.Name)) && (!t.Removing || ot.tenants.wasUsed(t)) {
 		return
 	}
-	a.formerUsers[u.Name] = t.Name
-	a.set(namedKey(keyFormerUser, u.Name), []byte(t.Name))
-	a.policy = a.policy.WithFormerUser(u.Name, t.Name)
+	ot.formerUsers[u.Name] = t.Name
+	ot.batch.set(namedKey(keyFormerUser, u.Name), []byte(t.Name))
+	ot.policy = ot.policy.WithFormerUser(u.Name, t.Name)
 }
 
 // forgetFormerUser deletes the record of a removed user whose name is in use again.
-func (a *applier) forgetFormerUser(name string) {
-	if a.formerUsers[name] != "" {
-		delete(a.formerUsers, name)
-		a.del(namedKey(keyFormerUser, name))
-		a.policy = a.policy.WithFormerUser(name, "")
+func (ot *objectTable) forgetFormerUser(name string) {
+	if ot.formerUsers[name] != "" {
+		delete(ot.formerUsers, name)
+		ot.batch.del(namedKey(keyFormerUser, name))
+		ot.policy = ot.policy.WithFormerUser(name, "")
 	}
 }

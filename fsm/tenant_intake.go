@@ -43,7 +43,7 @@ type Intake struct {
 type intake struct {
 	Intake
 	filter *filter
-	isDue  bool // it is in state.dueIntakes
+	isDue  bool // it is in tenantTable.dueIntakes
 }
 
 func (in *intake) restart() { in.First, in.Volume = 0, Volume{} }
@@ -84,14 +84,14 @@ func (f *filter) belongsToPark(s *sess) bool {
 }
 
 // countIntake counts a message of t that is queued on filters, and recorded in a stream unless that is 0.
-func (a *applier) countIntake(t *Tenant, at session.Pos, v Volume, filters []*filter, stream StreamID) {
+func (tt *tenantTable) countIntake(t *Tenant, at session.Pos, v Volume, filters []*filter, stream StreamID) {
 	w, isCounted := &t.counts.floods, false
 	count := func(in *intake) {
 		if in.First == 0 {
-			in.First, in.FirstAt = at, a.now
+			in.First, in.FirstAt = at, tt.now
 		}
 		in.add(v)
-		a.markIntakeDue(t, in)
+		tt.markIntakeDue(t, in)
 		isCounted = true
 	}
 	for _, f := range filters {
@@ -100,16 +100,16 @@ func (a *applier) countIntake(t *Tenant, at session.Pos, v Volume, filters []*fi
 		}
 	}
 	if stream != 0 {
-		count(a.streams.byID[stream].intakeOn(t))
+		count(tt.histories.streams.byID[stream].intakeOn(t))
 	}
 	if !isCounted {
 		return
 	}
-	if f := w.current; f != nil && a.now >= f.pauseEnds {
+	if f := w.current; f != nil && tt.now >= f.pauseEnds {
 		f.later.add(v)
 	}
 	if w.unchecked.add(v); w.unchecked.Messages >= floodCheckMessages || w.unchecked.Bytes >= floodCheckBytes {
-		a.checkIntakes(t, a.db)
+		tt.checkIntakes(t, tt.batch.db)
 	}
 }
 
@@ -132,11 +132,11 @@ func (a *applier) countDelayedIntake(t *Tenant, d *logpb.Delayed) {
 		}
 	}
 	var stream StreamID
-	if h := a.historyForMessage(topic, &session.Message{QoS: byte(d.Qos)}, publisherInfo{}); h != nil {
+	if h := a.histories.historyForMessage(topic, &session.Message{QoS: byte(d.Qos)}, publisherInfo{}); h != nil {
 		stream = h.Messages
 	}
 	size := delayedSize(d)
-	a.countIntake(t, session.Pos(d.Pos), Volume{Messages: 1, Bytes: size, Payload: uint64(len(d.Payload)), Delayed: size}, filters, stream)
+	a.tenants.countIntake(t, session.Pos(d.Pos), Volume{Messages: 1, Bytes: size, Payload: uint64(len(d.Payload)), Delayed: size}, filters, stream)
 }
 
 // Intakes returns what this node has counted, for the AdoptIntakes of another.
@@ -153,7 +153,7 @@ func (s *Store) Intakes() (all []Intake) {
 	for f := range s.state.backlogged {
 		collect(f.intakes)
 	}
-	for _, stream := range s.state.streams.list {
+	for _, stream := range s.state.histories.streams.list {
 		collect(stream.intakes)
 	}
 	return all
@@ -181,7 +181,7 @@ func (s *Store) AdoptIntakes(all []Intake) {
 	}
 	for _, other := range all {
 		var in *intake
-		switch t, f, stream := st.tenants.Get(other.Tenant), filters[other.Filter], st.streams.byID[other.Stream]; {
+		switch t, f, stream := st.tenants.Get(other.Tenant), filters[other.Filter], st.histories.streams.byID[other.Stream]; {
 		case t != nil && f != nil:
 			in = f.intakeOn(t)
 		case t != nil && stream != nil:
@@ -191,10 +191,10 @@ func (s *Store) AdoptIntakes(all []Intake) {
 		}
 		if in.First == 0 || other.First < in.First {
 			in.Intake = other
-			st.markIntakeDue(st.tenants.Get(other.Tenant), in)
+			st.tenants.markIntakeDue(st.tenants.Get(other.Tenant), in)
 		}
 	}
 	for _, t := range st.tenants.byName {
-		st.checkIntakes(t, s.gen.Load().db)
+		st.tenants.checkIntakes(t, s.gen.Load().db)
 	}
 }

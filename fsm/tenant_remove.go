@@ -36,8 +36,8 @@ func (s *Store) NextRemovalStep(t *Tenant) (*logpb.TenantRemove, error) {
 }
 
 // applyTenantRemove deletes the next part of a suspended tenant. After the first part, it can no longer be resumed.
-func (a *applier) applyTenantRemove(c *logpb.TenantRemove) error {
-	t := a.tenants.Get(c.Name)
+func (tt *tenantTable) applyTenantRemove(c *logpb.TenantRemove) error {
+	t := tt.Get(c.Name)
 	switch {
 	case t == nil || t.Removed || c.Created != 0 && c.Created != t.Created:
 		return refused(fault.TenantNotFound, c.Name)
@@ -46,33 +46,33 @@ func (a *applier) applyTenantRemove(c *logpb.TenantRemove) error {
 	case !t.Removing:
 		rec := proto.CloneOf(t.Tenant)
 		rec.Removing = true
-		a.storeTenantAndUpdatePolicy(c.Name, rec)
-		a.removeTenantTokens(c.Name)
+		tt.storeTenantAndUpdatePolicy(c.Name, rec)
+		tt.tokens.removeTenantTokens(c.Name)
 	}
 	for _, client := range c.Devices {
-		a.removeDeviceIfAny(client)
+		tt.devices.removeDeviceIfAny(client)
 	}
-	if !a.removeTenantRecords(c.Name) && !a.removeTenantDelayed(c.Name) && c.Last {
-		a.finishTenantRemoval(a.tenants.Get(c.Name))
+	if !tt.removeTenantRecords(c.Name) && !tt.delayed.removeTenantDelayed(c.Name) && c.Last {
+		tt.finishTenantRemoval(tt.Get(c.Name))
 	}
 	return nil
 }
 
-func (a *applier) removeDeviceIfAny(client string) {
-	if a.takeDevice(client) != nil {
-		a.deleteDevice(client)
+func (dt *deviceTable) removeDeviceIfAny(client string) {
+	if dt.takeDevice(client) != nil {
+		dt.deleteDevice(client)
 	}
 }
 
-func (a *applier) removeTenantTokens(tenant string) {
-	for _, t := range a.tokens {
+func (tt *tokenTable) removeTenantTokens(tenant string) {
+	for _, t := range tt.codes {
 		if t.Tenant == tenant {
-			a.deleteToken(t)
+			tt.deleteToken(t)
 		}
 	}
-	for id, t := range a.apiTokens {
+	for id, t := range tt.apiTokens {
 		if t.Tenant == tenant {
-			a.deleteAPIToken(id)
+			tt.deleteAPIToken(id)
 		}
 	}
 }
@@ -89,58 +89,58 @@ func firstOfTenant[V any](all map[string]V, tenant string, tenantOf func(key str
 }
 
 // removeTenantRecords deletes some of a tenant's sessions, users and rules, and reports whether it found any.
-func (a *applier) removeTenantRecords(tenant string) (found bool) {
-	clients := firstOfTenant(scan(a.state, a.sessions), tenant, tenancy.SplitClientID)
+func (tt *tenantTable) removeTenantRecords(tenant string) (found bool) {
+	clients := firstOfTenant(tt.clients.scanSessions(), tenant, tenancy.SplitClientID)
 	for _, client := range clients {
 		end := &logpb.SessionEnd{Client: client}
-		a.catchUpSession(&logpb.Item{Kind: &logpb.Item_SessionEnd{SessionEnd: end}})
-		a.applySessionEnd(end, new(Result))
+		tt.clients.catchUpSession(&logpb.Item{Kind: &logpb.Item_SessionEnd{SessionEnd: end}})
+		tt.clients.applySessionEnd(end, new(Result))
 	}
 	if len(clients) > 0 {
 		return true
 	}
-	users := firstOfTenant(a.users, tenant, func(name string) (string, string) { return a.users[name].Tenant, name })
+	users := firstOfTenant(tt.objects.users, tenant, func(name string) (string, string) { return tt.objects.users[name].Tenant, name })
 	for _, name := range users {
-		_ = a.applyUserRemove(&logpb.UserRemove{Name: name, RevokeCerts: true}) // The user exists.
-		a.removeDeviceIfAny(UserDevicePrefix + name)
+		_ = tt.editor.applyUserRemove(&logpb.UserRemove{Name: name, RevokeCerts: true}) // The user exists.
+		tt.devices.removeDeviceIfAny(UserDevicePrefix + name)
 	}
-	subjects := firstOfTenant(a.acls, tenant, tenancy.SplitSubject)
+	subjects := firstOfTenant(tt.objects.acls, tenant, tenancy.SplitSubject)
 	for _, subject := range subjects {
-		a.setACLs(&logpb.AclPut{Subject: subject})
+		tt.editor.setACLs(&logpb.AclPut{Subject: subject})
 	}
 	return len(users)+len(subjects) > 0
 }
 
 // removeTenantDelayed deletes the oldest of a tenant's delayed messages, and reports whether it found any.
-func (a *applier) removeTenantDelayed(tenant string) (found bool) {
+func (dq *delayedQueue) removeTenantDelayed(tenant string) (found bool) {
 	var positions []uint64
-	for _, t := range a.delayed.queue.h {
+	for _, t := range dq.queue.h {
 		if t.client == tenant {
 			positions = append(positions, t.epoch)
 		}
 	}
 	slices.Sort(positions) // The layout of the heap differs between nodes.
 	for _, pos := range positions[:min(len(positions), tenantRemovalStep)] {
-		_ = a.applyDelayedCancel(tenant, &logpb.DelayedCancel{Pos: pos}) // The message exists.
+		_ = dq.applyDelayedCancel(tenant, &logpb.DelayedCancel{Pos: pos}) // The message exists.
 	}
 	return len(positions) > 0
 }
 
-func (st *state) wasUsed(t *Tenant) bool { return t.HadSession || len(st.usage[t.Name]) > 0 }
+func (tt *tenantTable) wasUsed(t *Tenant) bool { return t.HadSession || len(tt.usage[t.Name]) > 0 }
 
 // finishTenantRemoval deletes the retained messages. If the tenant was ever used, its record stays and keeps the name and
 // the prefix from a successor, which could read its recorded messages and timelines.
-func (a *applier) finishTenantRemoval(t *Tenant) {
-	a.delPrefix(retainedKey(t.Prefix))
-	a.delPrefix(retainedKey(t.Namespace.SystemPrefix))
-	a.needsSplit = true
-	a.del(namedKey(keyTenantRetained, t.Name))
+func (tt *tenantTable) finishTenantRemoval(t *Tenant) {
+	tt.batch.delPrefix(retainedKey(t.Prefix))
+	tt.batch.delPrefix(retainedKey(t.Namespace.SystemPrefix))
+	tt.batch.needsSplit = true
+	tt.batch.del(namedKey(keyTenantRetained, t.Name))
 	t.counts.retained.set(0)
-	a.disown(Object{KindTenant, t.Name})
+	tt.editor.disown(Object{KindTenant, t.Name})
 	var rec *logpb.Tenant
-	if a.wasUsed(t) {
+	if tt.wasUsed(t) {
 		rec = proto.CloneOf(t.Tenant)
 		rec.Removed = true
 	}
-	a.storeTenantAndUpdatePolicy(t.Name, rec)
+	tt.storeTenantAndUpdatePolicy(t.Name, rec)
 }

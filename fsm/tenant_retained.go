@@ -12,8 +12,8 @@ import (
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
-func (st *state) loadTenantRetained(name string, bytes uint64) {
-	if t := st.tenants.Get(name); t != nil {
+func (tt *tenantTable) loadTenantRetained(name string, bytes uint64) {
+	if t := tt.Get(name); t != nil {
 		t.counts.retained.set(int64(bytes))
 	}
 }
@@ -27,8 +27,8 @@ func RetainedSize(m *session.Message) int64 {
 }
 
 // tenantCounting returns the tenant whose quota the retained message of a topic counts towards, or nil.
-func (st *state) tenantCounting(topic string) *Tenant {
-	t := st.tenants.OfTopic(topic)
+func (tt *tenantTable) tenantCounting(topic string) *Tenant {
+	t := tt.OfTopic(topic)
 	if t == nil || t.Removing {
 		return nil
 	}
@@ -39,28 +39,28 @@ func (st *state) tenantCounting(topic string) *Tenant {
 }
 
 // countRetained updates a tenant's retained bytes before the message of a topic is replaced by one of the given size.
-func (a *applier) countRetained(topic string, at session.Pos, size int64) {
-	t := a.tenantCounting(topic)
+func (tt *tenantTable) countRetained(topic string, at session.Pos, size int64) {
+	t := tt.tenantCounting(topic)
 	if t == nil {
 		return
 	}
 	key := retainedOfTenant{t.Created, topic}
-	t.counts.retained.add(size - a.findRetained(key).size)
-	if a.tenantRetained == nil {
-		a.tenantRetained = map[retainedOfTenant]countedRetained{}
+	t.counts.retained.add(size - tt.findRetained(key).size)
+	if tt.retained == nil {
+		tt.retained = map[retainedOfTenant]countedRetained{}
 	}
-	a.tenantRetained[key] = countedRetained{at, size}
-	a.set(namedKey(keyTenantRetained, t.Name), uint64Value(uint64(t.counts.retained.now.Load())))
+	tt.retained[key] = countedRetained{at, size}
+	tt.batch.set(namedKey(keyTenantRetained, t.Name), uint64Value(uint64(t.counts.retained.now.Load())))
 }
 
 // hasNewerRetained reports whether a tenant's topic has a retained message from after a position.
-func (a *applier) hasNewerRetained(topic string, than session.Pos) bool {
-	t := a.tenantCounting(topic)
+func (tt *tenantTable) hasNewerRetained(topic string, than session.Pos) bool {
+	t := tt.tenantCounting(topic)
 	if t == nil {
 		return false
 	}
 	// Only the batch knows when a topic was cleared, and batches differ between nodes, so that must not count.
-	m := a.findRetained(retainedOfTenant{t.Created, topic})
+	m := tt.findRetained(retainedOfTenant{t.Created, topic})
 	return m.size > 0 && m.at > than
 }
 
@@ -76,12 +76,12 @@ type countedRetained struct {
 	size int64
 }
 
-func (a *applier) findRetained(key retainedOfTenant) countedRetained {
-	if m, inBatch := a.tenantRetained[key]; inBatch {
+func (tt *tenantTable) findRetained(key retainedOfTenant) countedRetained {
+	if m, inBatch := tt.retained[key]; inBatch {
 		return m
 	}
-	m, err := readCountedRetained(a.db, key)
-	a.err = cmp.Or(a.err, err)
+	m, err := readCountedRetained(tt.batch.db, key)
+	tt.batch.err = cmp.Or(tt.batch.err, err)
 	return m
 }
 

@@ -28,12 +28,12 @@ func AddUsage(sum, from *logpb.UsageDay) {
 	sum.PeakQueueBytes = max(sum.PeakQueueBytes, from.PeakQueueBytes)
 }
 
-func (a *applier) applyTenantUsage(c *logpb.TenantUsage) {
+func (tt *tenantTable) applyTenantUsage(c *logpb.TenantUsage) {
 	for _, add := range c.Days {
-		if a.tenants.Get(add.Tenant) == nil {
+		if tt.Get(add.Tenant) == nil {
 			continue
 		}
-		days, sum := slices.Clone(a.usage[add.Tenant]), proto.CloneOf(add)
+		days, sum := slices.Clone(tt.usage[add.Tenant]), proto.CloneOf(add)
 		i, found := slices.BinarySearchFunc(days, add, func(x, y *logpb.UsageDay) int { return cmp.Compare(x.Day, y.Day) })
 		if found {
 			AddUsage(sum, days[i])
@@ -41,19 +41,21 @@ func (a *applier) applyTenantUsage(c *logpb.TenantUsage) {
 		} else {
 			days = slices.Insert(days, i, sum)
 		}
-		if a.setProto(usageKey(sum), sum); len(days) > maxUsageDays {
-			a.del(usageKey(days[0]))
+		if tt.batch.setProto(usageKey(sum), sum); len(days) > maxUsageDays {
+			tt.batch.del(usageKey(days[0]))
 			days = days[1:]
 		}
-		a.usage[add.Tenant] = days
+		tt.usage[add.Tenant] = days
 	}
 }
 
-func (st *state) loadUsage(d *logpb.UsageDay) { st.usage[d.Tenant] = append(st.usage[d.Tenant], d) }
+func (tt *tenantTable) loadUsage(d *logpb.UsageDay) {
+	tt.usage[d.Tenant] = append(tt.usage[d.Tenant], d)
+}
 
 // Usage returns the read-only days of usage of each tenant, oldest first.
 func (s *Store) Usage() map[string][]*logpb.UsageDay {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return maps.Clone(s.state.usage)
+	return maps.Clone(s.state.tenants.usage)
 }

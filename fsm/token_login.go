@@ -32,24 +32,24 @@ const (
 )
 
 // tenantOfLogin returns the tenant of the credential with which a dashboard session is opened.
-func (st *state) tenantOfLogin(l *logpb.Login) string {
+func (tt *tokenTable) tenantOfLogin(l *logpb.Login) string {
 	switch l.Via {
 	case LoginByToken:
-		return st.apiTokens[l.Subject].GetTenant()
+		return tt.apiTokens[l.Subject].GetTenant()
 	case LoginByUser:
-		return st.users[l.Subject].GetTenant()
+		return tt.objects.users[l.Subject].GetTenant()
 	}
 	return ""
 }
 
 // evictLoginsFor deletes expired dashboard sessions and, if next would exceed a limit, the longest idle one.
-func (a *applier) evictLoginsFor(tenant string, next *logpb.Login) {
+func (tt *tokenTable) evictLoginsFor(tenant string, next *logpb.Login) {
 	var all, own []*logpb.ApiToken
-	for id, t := range a.apiTokens {
+	for id, t := range tt.apiTokens {
 		switch {
 		case t.Login == nil:
-		case t.ExpiresAt <= a.now:
-			a.deleteAPIToken(id)
+		case t.ExpiresAt <= tt.now:
+			tt.deleteAPIToken(id)
 		case t.Tenant != tenant:
 		case t.Login.Via == next.Via && t.Login.Subject == next.Subject:
 			all, own = append(all, t), append(own, t)
@@ -62,44 +62,44 @@ func (a *applier) evictLoginsFor(tenant string, next *logpb.Login) {
 	}
 	switch {
 	case len(own) >= maxLoginsPerPerson:
-		a.deleteAPIToken(slices.MinFunc(own, idlest).Id)
+		tt.deleteAPIToken(slices.MinFunc(own, idlest).Id)
 	case len(all) >= maxLogins, tenant != "" && len(all) >= maxTenantLogins:
-		a.deleteAPIToken(slices.MinFunc(all, idlest).Id)
+		tt.deleteAPIToken(slices.MinFunc(all, idlest).Id)
 	}
 }
 
 // applyLoginRenew extends the idle timeout of a dashboard session, unless that has already ended.
-func (a *applier) applyLoginRenew(c *logpb.LoginRenew) {
-	t := a.apiTokens[c.Id]
+func (tt *tokenTable) applyLoginRenew(c *logpb.LoginRenew) {
+	t := tt.apiTokens[c.Id]
 	until := min(c.ExpiresAt, t.GetLogin().GetEndsAt())
-	if t.GetLogin() == nil || t.ExpiresAt <= a.now || until <= t.ExpiresAt {
+	if t.GetLogin() == nil || t.ExpiresAt <= tt.now || until <= t.ExpiresAt {
 		return
 	}
 	t = proto.CloneOf(t)
 	t.ExpiresAt = until
-	a.setAPIToken(t.Id, t)
-	a.setProto(apiTokenKey(t), t)
+	tt.setAPIToken(t.Id, t)
+	tt.batch.setProto(apiTokenKey(t), t)
 }
 
 // endLogins deletes the dashboard sessions that were opened with one credential: an API token or a user.
-func (a *applier) endLogins(via, subject string) {
-	for id, t := range a.apiTokens {
+func (tt *tokenTable) endLogins(via, subject string) {
+	for id, t := range tt.apiTokens {
 		if t.Login != nil && t.Login.Via == via && t.Login.Subject == subject {
-			a.deleteAPIToken(id)
-			a.needsFlush = true
+			tt.deleteAPIToken(id)
+			tt.batch.needsFlush = true
 		}
 	}
 }
 
 // endLoginsOfUser ends a user's dashboard sessions if the user is removed (next is nil) or its access changes.
 // Nodes also check the user for each request, but then undoing the change would revive the sessions.
-func (a *applier) endLoginsOfUser(old, next *logpb.User) {
+func (tt *tokenTable) endLoginsOfUser(old, next *logpb.User) {
 	before := apiRolesOf(old)
 	if len(before) == 0 {
 		return // An import of devices must not scan the sessions for each device.
 	}
 	if next == nil || next.Version != old.Version || next.ExpiresAt != old.ExpiresAt || !slices.Equal(apiRolesOf(next), before) {
-		a.endLogins(LoginByUser, old.Name)
+		tt.endLogins(LoginByUser, old.Name)
 	}
 }
 
@@ -123,6 +123,6 @@ func (s *Store) Login(id string) *logpb.ApiToken {
 
 // Logins returns the dashboard sessions, including expired ones, sorted by ID.
 func (s *Store) Logins() []*logpb.ApiToken {
-	all := sortedRecords(s, func(st *state) map[string]*logpb.ApiToken { return st.apiTokens })
+	all := sortedRecords(s, func(st *state) map[string]*logpb.ApiToken { return st.tokens.apiTokens })
 	return slices.DeleteFunc(all, func(t *logpb.ApiToken) bool { return t.Login == nil })
 }

@@ -115,7 +115,7 @@ func TestLoginsAreBounded(t *testing.T) {
 func TestLoginsDoNotDisplaceAuditedChanges(t *testing.T) {
 	st := newState("a")
 	for i, operation := range []string{"user/add", AuditLogin, AuditLogout, AuditLearn} {
-		st.indexAuditRecord(&logpb.Audit{Pos: uint64(i), By: &logpb.By{Operation: operation}})
+		st.audit.indexAuditRecord(&logpb.Audit{Pos: uint64(i), By: &logpb.By{Operation: operation}})
 	}
-	equal(t, "lengths", []int{len(st.audit), len(st.loginAudit), len(st.deviceAudit)}, []int{1, 2, 1})
+	equal(t, "lengths", []int{len(st.audit.changes), len(st.audit.logins), len(st.audit.devices)}, []int{1, 2, 1})
 }

@@ -26,7 +26,7 @@ func (a *applier) recordWallOffset(c *logpb.Tick) {
 	if c.Ahead == nil {
 		return
 	}
-	a.correctDueTimes(c)
+	a.delayed.correctDueTimes(c)
 	mark := wallOffset{a.now, c.GetAhead()}
 	if c.Since > 0 {
 		mark.since = min(c.Since, a.now)
