@@ -86,18 +86,17 @@ func (o *Output) WarnAtLimit(found, limit int, hint string) {
 
 // PayloadText shortens a payload for a table. A binary one is shown in hexadecimal.
 func PayloadText(p []byte) string {
-	const maxChars = 60
+	const maxCells = 60
 	if !utf8.Valid(p) {
-		if len(p) > maxChars/2 {
-			return fmt.Sprintf("%x…", p[:maxChars/2])
+		if len(p) > maxCells/2 {
+			return fmt.Sprintf("%x…", p[:maxCells/2])
 		}
 		return fmt.Sprintf("%x", p)
 	}
-	text := []rune(string(p))
-	if len(text) > maxChars {
-		return string(text[:maxChars]) + "…"
+	if text := Truncate(string(p), maxCells); len(text) < len(p) {
+		return text + "…"
 	}
-	return string(text)
+	return string(p)
 }
 
 // LoginLink returns a link that logs in to the dashboard at a URL on the loopback interface.

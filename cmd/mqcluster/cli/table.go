@@ -7,17 +7,15 @@ import (
 	"io"
 	"math"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/mqcluster/mqcluster/internal/units"
 )
 
-// These are widths of table cells, in characters. maxCell fits any reasonable ID. The last cell of a row may
-// be wider, because it holds sentences and pushes no other column aside.
+// These are widths of table cells, as Width counts them. maxCell fits any reasonable ID. The last cell of a row
+// may be wider, because it holds sentences and pushes no other column aside.
 const (
 	maxCell     = 128
 	maxLastCell = 512
-	keptSuffix  = 32 // Truncation keeps the end of a cell, because many IDs differ only there.
 )
 
 // table buffers rows and prints them in aligned columns. A cell longer than maxCell does not widen its
@@ -65,15 +63,6 @@ func maxCellWidth(column, columns int) int {
 	return maxCell
 }
 
-// Shorten truncates text to maxChars characters by replacing a part near its end with an ellipsis.
-func Shorten(text string, maxChars int) string {
-	if len(text) <= maxChars || utf8.RuneCountInString(text) <= maxChars {
-		return text
-	}
-	runes := []rune(text)
-	return string(runes[:maxChars-keptSuffix-1]) + "…" + string(runes[len(runes)-keptSuffix:])
-}
-
 // Flush prints the table.
 func (t *table) Flush() {
 	var widths []int
@@ -82,7 +71,7 @@ func (t *table) Flush() {
 			if i == len(widths) {
 				widths = append(widths, 0)
 			}
-			if n := utf8.RuneCountInString(text); n <= maxCell {
+			if n := Width(text); n <= maxCell {
 				widths[i] = max(widths[i], n)
 			}
 		}
@@ -90,10 +79,10 @@ func (t *table) Flush() {
 	var all bytes.Buffer
 	for _, row := range t.rows {
 		for i, text := range row {
-			all.WriteString(text)
 			if i < len(row)-1 {
-				all.WriteString(strings.Repeat(" ", max(widths[i]-utf8.RuneCountInString(text), 0)+2))
+				text = Pad(text, widths[i]) + "  "
 			}
+			all.WriteString(text)
 		}
 		all.WriteByte('\n')
 	}

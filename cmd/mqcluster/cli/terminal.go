@@ -96,7 +96,8 @@ func (p *Progress) Update(format string, args ...any) {
 		return
 	}
 	p.updatedAt, p.visible = time.Now(), true
-	fmt.Fprintf(p.w, "\r\x1b[K%.78s", Printable(fmt.Sprintf(format, args...)))
+	const maxCells = 78 // A line that wraps cannot be replaced.
+	fmt.Fprint(p.w, "\r\x1b[K", Truncate(Printable(fmt.Sprintf(format, args...)), maxCells))
 }
 
 // Clear erases the line. It may be called more than once.

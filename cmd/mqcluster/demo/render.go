@@ -4,7 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
-	"unicode/utf8"
+
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 )
 
 // style is the parameter of an ANSI SGR escape sequence, or empty for plain text.
@@ -70,7 +71,7 @@ func phaseLine(v view, width int) line {
 }
 
 func alignLeftRight(left, right string, width int) string {
-	gap := width - utf8.RuneCountInString(left) - utf8.RuneCountInString(right)
+	gap := width - cli.Width(left) - cli.Width(right)
 	return left + strings.Repeat(" ", max(1, gap)) + right
 }
 
@@ -166,7 +167,7 @@ func wrapCommand(command string, width int) (out []string) {
 		switch {
 		case i == 0:
 			current = word
-		case utf8.RuneCountInString(current)+len(" -")+utf8.RuneCountInString(word)+len(` \`) > width:
+		case cli.Width(current)+len(" -")+cli.Width(word)+len(` \`) > width:
 			out = append(out, current+` \`)
 			current = "  -" + word
 		default:
@@ -179,8 +180,8 @@ func wrapCommand(command string, width int) (out []string) {
 func (l line) truncate(width int) line {
 	var out line
 	for _, s := range l {
-		if length := utf8.RuneCountInString(s.text); length > width {
-			s.text = string([]rune(s.text)[:max(0, width)])
+		if length := cli.Width(s.text); length > width {
+			s.text = cli.Truncate(s.text, width)
 			return append(out, s)
 		} else {
 			width -= length

@@ -30,7 +30,7 @@ type recordedPrinter struct {
 	timeWidth, offsetWidth, topicWidth int
 }
 
-// maxTopicWidth is the number of characters beyond which a topic does not widen its column.
+// maxTopicWidth is the number of terminal cells beyond which a topic does not widen its column.
 const maxTopicWidth = 80
 
 func (p *recordedPrinter) printPage(page *api.RecordedPage) error {
@@ -98,10 +98,10 @@ func (p *recordedPrinter) appendTable(b *bytes.Buffer, all []api.RecordedMessage
 	for _, row := range rows {
 		p.timeWidth = max(p.timeWidth, len(row[0]), len("2026-12-24 09:00:00.000Z"))
 		p.offsetWidth = max(p.offsetWidth, len(row[1]), len("1798361454061-4711.3"))
-		p.topicWidth = max(p.topicWidth, min(utf8.RuneCountInString(row[2]), maxTopicWidth))
+		p.topicWidth = max(p.topicWidth, min(cli.Width(row[2]), maxTopicWidth))
 	}
 	for _, row := range rows {
-		fmt.Fprintf(b, "%-*s  %-*s  %-*s  %s\n", p.timeWidth, row[0], p.offsetWidth, row[1], p.topicWidth, row[2], row[3])
+		fmt.Fprintf(b, "%-*s  %-*s  %s  %s\n", p.timeWidth, row[0], p.offsetWidth, row[1], cli.Pad(row[2], p.topicWidth), row[3])
 	}
 }
 

@@ -91,3 +91,11 @@ func TestTableReportsEachGapOnce(t *testing.T) {
 		t.Errorf("got\n%s%s", out, warnings)
 	}
 }
+
+func TestChineseTopicsLineUp(t *testing.T) {
+	page := pageOf("1", "2")
+	page.Items[0].Topic, page.Items[1].Topic = "车间/温度", "hall"
+	if out, _ := printed(t, "table", page); !strings.Contains(out, "  车间/温度  1\n") || !strings.Contains(out, "  hall       2\n") {
+		t.Errorf("the payloads are out of line:\n%s", out)
+	}
+}
