@@ -149,8 +149,10 @@ type SheetRequest struct {
 	// Their key type, one of: ecdsa (the default), ed25519, rsa, rsa-2048, rsa-3072 or rsa-4096.
 	CertAlgorithm string `json:"cert_algorithm,omitempty"`
 
-	Format   string `json:"format,omitempty"`   // one of: lines or table; default: detected
-	Encoding string `json:"encoding,omitempty"` // one of: utf-8 or gbk; default: detected, as is UTF-16
+	Format string `json:"format,omitempty"` // one of: lines or table; default: detected
+	// The encoding of a file that is not Unicode, such as gbk, big5, shift_jis, euc-kr or windows-1252. A file with Chinese
+	// column names needs none, and is read as GB18030.
+	Encoding string `json:"encoding,omitempty"`
 	// The algorithm of password hashes from EMQX: plain, bcrypt, md5, sha, sha224, sha256, sha384 or sha512, or one of
 	// the last six after pbkdf2-.
 	HashAlgorithm string `json:"hash_algorithm,omitempty"`

@@ -2,11 +2,14 @@ package sheet
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
-	"golang.org/x/text/encoding/charmap"
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/htmlindex"
 	"golang.org/x/text/encoding/simplifiedchinese"
 
 	"github.com/mqcluster/mqcluster/internal/fault"
@@ -15,112 +18,94 @@ import (
 
 // document is the content of a file, converted to UTF-8 with \n line endings.
 type document struct {
-	text string
-	// guessedEncoding is set if the file is not Unicode and the operator did not specify its encoding.
-	guessedEncoding string
-	confidence      confidence
+	text  string
+	notes []error
 }
 
-// confidence says how sure it is that a file was read in the right encoding, and so which cells may be other than ASCII.
-type confidence int
+// lookupEncoding returns the encoding with one of the names that web browsers know, or nil for the empty name.
+func lookupEncoding(name string) (encoding.Encoding, error) {
+	e, err := htmlindex.Get(name)
+	switch {
+	case name == "":
+		return nil, nil
+	case err != nil, e == encoding.Replacement: // The index has the latter for names that it knows but cannot decode.
+		return nil, fmt.Errorf("unknown encoding %.40q: use a name such as utf-8, gbk, big5, shift_jis, euc-kr or windows-1252", name)
+	case e == simplifiedchinese.GBK: // Programs also write the superset under this name.
+		return simplifiedchinese.GB18030, nil
+	}
+	return e, nil
+}
 
-const (
-	confirmed confidence = iota // all cells
-	likely                      // only descriptions, since a garbled name or password would lock a device out
-	unlikely                    // none
-)
-
-func decodeText(data []byte, encoding string) (document, error) {
-	if bytes.HasPrefix(data, []byte("PK\x03\x04")) || bytes.HasPrefix(data, []byte("\xd0\xcf\x11\xe0")) {
+// decodeText converts a file that is Unicode, has Chinese column titles in GB18030, or is in the named encoding. It
+// guesses nothing, because most bytes are valid in several encodings, and a misread name or password locks a device out.
+func decodeText(data []byte, name string) (document, error) {
+	named, err := lookupEncoding(name)
+	canonical, _ := htmlindex.Name(named) // It is empty if no encoding is named.
+	legacy := named != nil && !strings.HasPrefix(canonical, "utf-")
+	marked := hasByteOrderMark(data)
+	wide := bytes.IndexByte(data, 0) >= 0 // Text has zero bytes only in UTF-16.
+	switch {
+	case err != nil:
+		return document{}, err
+	case bytes.HasPrefix(data, []byte("PK\x03\x04")), bytes.HasPrefix(data, []byte("\xd0\xcf\x11\xe0")):
 		return document{}, fault.SheetWorkbook.New()
-	}
-	if isEMQXBackup(data) {
+	case isEMQXBackup(data):
 		return document{}, fault.SheetArchive.New()
-	}
-	unicode := bytes.IndexByte(data, 0) >= 0
-	for _, mark := range []string{"\xef\xbb\xbf", "\xff\xfe", "\xfe\xff"} {
-		unicode = unicode || bytes.HasPrefix(data, []byte(mark))
-	}
-	if encoding == GBK && unicode {
+	case legacy && (marked || wide):
 		return document{}, fault.SheetNotGBK.New()
+	case legacy && utf8.Valid(data) && !isASCII(string(data)):
+		// Either the name is wrong, or the file is so short that it is valid UTF-8 by accident.
+		return document{}, fault.SheetEncodingAmbiguous.New(name)
+	case wide && !marked && strings.HasPrefix(canonical, "utf-16"):
+		return decodeWith(named, data)
+	case marked, wide, canonical == "utf-8", !legacy && utf8.Valid(data):
+		return decodeUnicode(data)
 	}
-	if unicode || encoding == UTF8 || encoding == "" && utf8.Valid(data) {
-		text, err := textfile.Decode(data)
-		if err != nil {
-			return document{}, fmt.Errorf("the file %w", err)
+	if doc, err := decodeWith(simplifiedchinese.GB18030, data); findHeader(doc.text).hasChineseTitle() {
+		if named != simplifiedchinese.GB18030 {
+			doc.notes = []error{fault.NoteEncoding.New("GB18030")}
 		}
+		return doc, err
+	}
+	if named == nil {
+		return document{}, fault.SheetEncodingNeeded.New()
+	}
+	return decodeWith(named, data)
+}
+
+func hasByteOrderMark(data []byte) bool {
+	return slices.ContainsFunc([]string{"\xef\xbb\xbf", "\xff\xfe", "\xfe\xff"}, func(mark string) bool {
+		return bytes.HasPrefix(data, []byte(mark))
+	})
+}
+
+func decodeUnicode(data []byte) (document, error) {
+	text, err := textfile.Decode(data)
+	switch {
+	case err != nil:
+		return document{}, fmt.Errorf("the file %w", err)
+	case utf8.Valid(data):
 		return document{text: string(text)}, nil
 	}
-	if encoding == "" {
-		if text, ok := decodeWindows1252(data); ok {
-			return document{text: text, guessedEncoding: "Windows-1252"}, nil
-		}
-	}
-	text, err := simplifiedchinese.GB18030.NewDecoder().Bytes(data) // a superset of GBK
-	if err == nil {
-		text, err = textfile.Decode(text)
-	}
-	if err != nil {
+	return document{text: string(text)}, checkDecoded(text) // UTF-16 may have half of a surrogate pair.
+}
+
+// decodeWith converts data from e. If some bytes are invalid, it returns the text together with the error.
+func decodeWith(e encoding.Encoding, data []byte) (document, error) {
+	converted, decodeErr := e.NewDecoder().Bytes(data)
+	text, err := textfile.Decode(converted)
+	if err = cmp.Or(decodeErr, err); err != nil {
 		return document{}, fault.SheetNotText.New(err)
 	}
-	if before, _, bad := bytes.Cut(text, []byte("\ufffd")); bad {
-		return document{}, fault.SheetGarbled.New(bytes.Count(before, []byte("\n")) + 1)
-	}
-	if encoding == GBK {
-		return document{text: string(text)}, nil
-	}
-	return document{text: string(text), guessedEncoding: "GBK", confidence: judgeGBK(data)}, nil
+	return document{text: string(text)}, checkDecoded(text)
 }
 
-// decodeWindows1252 decodes data, and reports whether a column title such as "gültig bis" confirms the
-// encoding. Any bytes are valid Windows-1252, so the rows alone cannot distinguish it from another code page.
-func decodeWindows1252(data []byte) (string, bool) {
-	text, err := charmap.Windows1252.NewDecoder().Bytes(data)
-	if err == nil {
-		text, err = textfile.Decode(text)
+// checkDecoded refuses the first line with U+FFFD, which is how a decoder reports invalid bytes.
+func checkDecoded(text []byte) error {
+	if before, _, found := bytes.Cut(text, []byte("\ufffd")); found {
+		return fault.SheetGarbled.New(bytes.Count(before, []byte("\n")) + 1)
 	}
-	if err != nil {
-		return "", false
-	}
-	western := string(text)
-	h := findHeader(western)
-	return western, h != nil && h.confirmsEncoding()
-}
-
-// isWesternKey reports whether b is, in Windows-1252, a non-ASCII character that Western keyboards can type.
-func isWesternKey(b byte) bool {
-	return b >= 0xdf || strings.ContainsRune("ÄÖÜÅÆØÉÑÇ§°²³´µ£¡¿", rune(b))
-}
-
-// judgeGBK distinguishes GBK from Windows-1252 and damaged UTF-8, which often decode as GBK too but give rare or isolated
-// characters. Chinese text nearly always stays within GB 2312, where both bytes are 0xA1 or above. Two umlauts have that
-// shape too, so they count for neither side. GBK is confirmed by a word if no character is rare, and is likely if
-// common characters outnumber rare ones.
-func judgeGBK(data []byte) confidence {
-	var common, rare, run int
-	western, word := true, false
-	for i := 0; i < len(data); i++ {
-		if data[i] < utf8.RuneSelf {
-			run, western = 0, true
-			continue
-		}
-		switch {
-		case data[i] < 0xa1 || data[i] > 0xf7 || i+1 == len(data) || data[i+1] < 0xa1:
-			rare++
-		case !isWesternKey(data[i]) || !isWesternKey(data[i+1]):
-			common, western = common+1, false
-		}
-		i++
-		run++
-		word = word || run >= 2 && !western
-	}
-	switch {
-	case word && rare == 0:
-		return confirmed
-	case common > rare:
-		return likely
-	}
-	return unlikely
+	return nil
 }
 
 func isASCII(text string) bool {

@@ -139,21 +139,19 @@ func (h *header) onlyDescribesUsers() bool {
 	return h.isCertain() && !slices.ContainsFunc(h.titles, func(c cell) bool { return passwordWord.MatchString(c.text) })
 }
 
-// confirmsEncoding reports whether a known title is non-ASCII, so that a wrong encoding would garble it.
-func (h *header) confirmsEncoding() bool {
-	return slices.ContainsFunc(h.titles, func(c cell) bool {
-		return !isASCII(normaliseTitle(c.text)) && kindOfTitle(c.text) != unknownColumn
+// hasChineseTitle reports whether there is a header, and it has a known Chinese title. A wrong encoding would garble that.
+func (h *header) hasChineseTitle() bool {
+	isChinese := func(r rune) bool { return unicode.Is(unicode.Han, r) }
+	return h != nil && slices.ContainsFunc(h.titles, func(c cell) bool {
+		return strings.ContainsFunc(normaliseTitle(c.text), isChinese) && kindOfTitle(c.text) != unknownColumn
 	})
 }
 
-// checkTitleEncoding rejects an unknown title that may be a garbled known one, because ignoring its column
-// could drop every expiry date. doubtful means that the file's encoding is an unconfirmed guess.
-func (h *header) checkTitleEncoding(doubtful bool) error {
+// checkTitles rejects an unknown title that may be a garbled known one, because ignoring its column could drop every
+// expiry date.
+func (h *header) checkTitles() error {
 	for _, i := range h.columns[unknownColumn] {
-		switch title := h.titles[i].text; {
-		case doubtful && !isASCII(title):
-			return fmt.Errorf("line %d is a header whose column %d %w", h.line, i+1, fault.RowEncoding.New())
-		case strings.ContainsRune(title, unicode.ReplacementChar):
+		if strings.ContainsRune(h.titles[i].text, unicode.ReplacementChar) {
 			return fmt.Errorf("line %d is a header with a corrupt character in column %d: retype the column title", h.line, i+1)
 		}
 	}

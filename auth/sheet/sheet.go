@@ -17,12 +17,10 @@ import (
 	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
-// These are the values of Options.Format and Options.Encoding. The empty string means automatic detection.
+// These are the values of Options.Format. The empty string means automatic detection.
 const (
 	FormatLines = "lines"
 	FormatTable = "table"
-	UTF8        = "utf-8"
-	GBK         = "gbk"
 )
 
 // These are values of Options.Hashes.Algorithm, in addition to those of auth.EMQX.
@@ -33,8 +31,10 @@ const (
 
 // Options control how a user file is parsed.
 type Options struct {
-	Format, Encoding string
-	Hashes           auth.EMQX
+	Format string
+	// Encoding names the encoding of a file that is neither Unicode nor has Chinese column titles, such as euc-kr.
+	Encoding string
+	Hashes   auth.EMQX
 	// PasswordOptional accepts rows that have neither a password nor a hash.
 	PasswordOptional bool
 	// EmptyPasswordCells accepts such rows only in a table that has something to update. The caller must reject
@@ -46,11 +46,11 @@ type Options struct {
 
 // Validate checks that the format, the encoding and the hash options are known and consistent.
 func (o Options) Validate() error {
-	switch {
-	case o.Format != "" && o.Format != FormatLines && o.Format != FormatTable:
+	if o.Format != "" && o.Format != FormatLines && o.Format != FormatTable {
 		return errors.New("unknown format: use lines or table")
-	case o.Encoding != "" && o.Encoding != UTF8 && o.Encoding != GBK:
-		return errors.New("unknown encoding: use utf-8 or gbk; UTF-16 is detected automatically")
+	}
+	if _, err := lookupEncoding(o.Encoding); err != nil {
+		return err
 	}
 	switch h := o.Hashes; h.Algorithm {
 	case "", Bcrypt, Plain:
@@ -193,11 +193,10 @@ const maxListedFaults = 10
 type reader struct {
 	Sheet
 	Options
-	confidence confidence
-	lineOf     map[string]int // by user name
-	dateOrder  dateOrder      // of the expiry column
-	faults     Faults
-	rowNotes   []rowNote
+	lineOf    map[string]int // by user name
+	dateOrder dateOrder      // of the expiry column
+	faults    Faults
+	rowNotes  []rowNote
 }
 
 // rowNote is a warning that applies to count rows, beginning at firstLine.
@@ -207,11 +206,7 @@ type rowNote struct {
 }
 
 func newReader(doc document, format string, o Options) *reader {
-	r := &reader{Sheet: Sheet{Format: format}, Options: o, confidence: doc.confidence, lineOf: map[string]int{}}
-	if doc.guessedEncoding != "" {
-		r.Notes = append(r.Notes, fault.NoteEncoding.New(doc.guessedEncoding))
-	}
-	return r
+	return &reader{Sheet: Sheet{Format: format, Notes: doc.notes}, Options: o, lineOf: map[string]int{}}
 }
 
 // addRow adds the user of a line. It records a fault instead if err is set or the user is invalid.
@@ -231,7 +226,6 @@ func (r *reader) addRow(line int, u User, err error) {
 
 // checkUser validates a user's name and password, and rejects duplicates. It applies to both formats.
 func (r *reader) checkUser(u User) error {
-	text := u.Name + string(u.Password) + strings.Join(u.Roles, "")
 	switch {
 	case u.Name == "":
 		return fault.RowNoName.New()
@@ -245,8 +239,6 @@ func (r *reader) checkUser(u User) error {
 		return errors.New("has a password longer than the MQTT limit of 65535 bytes: shorten it")
 	case u.LacksPassword() && !r.PasswordOptional && (!r.EmptyPasswordCells || r.Sheet.Format != FormatTable):
 		return ErrNoPassword
-	case r.confidence != confirmed && !isASCII(text):
-		return fault.RowEncoding.New()
 	}
 	return nil
 }

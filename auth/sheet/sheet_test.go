@@ -59,6 +59,14 @@ func (f form) save(t *testing.T, table [][]string) []byte {
 	return encode(t, text.String(), f.encoding)
 }
 
+// options names the encoding, as the operator must for a file that is not Unicode.
+func (f form) options() Options {
+	if f.encoding == "gbk" {
+		return Options{Encoding: f.encoding, Zone: zone}
+	}
+	return Options{Zone: zone}
+}
+
 func encode(t *testing.T, text, encoding string) (data []byte) {
 	t.Helper()
 	var order binary.AppendByteOrder = binary.LittleEndian
@@ -115,7 +123,7 @@ func TestOneSheetInEveryForm(t *testing.T) {
 				for _, order := range [][]int{{0, 1, 2, 3, 4}, {4, 3, 2, 1, 0}, {1, 4, 0, 3, 2}} {
 					for bits := range 16 {
 						f := form{separator, encoding, []string{"\n", "\r\n"}[bits&1], bits&2 != 0, bits&4 != 0, bits&8 != 0, order}
-						s, err := Read(f.save(t, append([][]string{titles}, rows...)), Options{Zone: zone})
+						s, err := Read(f.save(t, append([][]string{titles}, rows...)), f.options())
 						if err != nil {
 							t.Fatalf("%s, %+v: %v", titles[0], f, err)
 						}
@@ -195,9 +203,6 @@ func TestAccepted(t *testing.T) {
 		{text: "name,password\na,\" p\"\nb,x\"y", want: []User{user("a", " p"), user("b", `x"y`)}, note: "line 2: whitespace inside the quotes"},
 		{text: "device\na\na4:cf:12:00:00:01\n", o: optional, want: []User{{Name: "a"}, {Name: "a4:cf:12:00:00:01"}}},
 		{text: "name;hall\na;1,5", o: optional, want: []User{{Name: "a"}}, note: "ignored: column 2"},
-		{text: "name,password,hall\na,p,Gr\xfcn", want: []User{user("a", "p")}, note: "read as GBK"},
-		{text: "name,password\n\xe9F,p", o: Options{Encoding: GBK}, want: []User{user("镕", "p")}},
-		{text: "\xd3\xc3\xbb\xa7,\xc3\xdc\xc2\xeb\n\xe9F,p", want: []User{user("镕", "p")}},
 	} {
 		s, err := Read([]byte(tt.text), tt.o)
 		if err != nil {
@@ -281,11 +286,8 @@ func TestRefused(t *testing.T) {
 		{text: "name,password,roles\na,p,hunter2\x01", want: "line 2 has too many roles, or a role that contains a control character"},
 
 		{text: "PK\x03\x04hunter2", want: "save the sheet as CSV"},
-		{text: h + "a,hunter2\xe9\n", want: "line 2 is not GBK either"},
-		{text: h + "gr\xfcn,hunter2", want: "line 2 is not UTF-8, and may not be GBK"},
-		{text: "a:p\nGr\xf6\xdfe:hunter2", want: "line 2 is not UTF-8, and may not be GBK"},
 		{text: "\ufeff" + h + "gr\xfcn,hunter2", want: "is not UTF-8: see line 2"},
-		{text: "\ufeff" + h + "a,p", o: Options{Encoding: GBK}, want: "not GBK"},
+		{text: "name,password,g\ufffdltig bis\na,hunter2,31.03.2027", want: "line 1 is a header with a corrupt character in column 3"},
 	} {
 		s, err := Read([]byte(tt.text), tt.o)
 		if s != nil || err == nil || !strings.Contains(err.Error(), tt.want) || strings.Contains(err.Error(), "hunter2") {
@@ -326,7 +328,7 @@ func TestRandomTables(t *testing.T) {
 			table = append(table, []string{u.Name, password, strings.Join(u.Roles, pick(",", ";", "|")), pick("", "08:00", "a\nb", `5" pipe`)})
 		}
 		f := form{pick(allSeparators...), pick(allEncodings...), pick("\n", "\r\n"), random.IntN(2) == 0, random.IntN(2) == 0, random.IntN(2) == 0, random.Perm(4)}
-		s, err := Read(f.save(t, table), Options{})
+		s, err := Read(f.save(t, table), f.options())
 		if err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}

@@ -20,10 +20,7 @@ const superuserNote = "a superuser is imported as an ordinary user: give it perm
 var macAddressPrefix = regexp.MustCompile(`^[[:xdigit:]]{2}(:[[:xdigit:]]{2}){5,7}\b`)
 
 func readTable(doc document, h *header, o Options) (*reader, error) {
-	if h.confirmsEncoding() {
-		doc.confidence = confirmed
-	}
-	if err := h.checkTitleEncoding(doc.confidence != confirmed); err != nil {
+	if err := h.checkTitles(); err != nil {
 		return nil, err
 	}
 	if err := h.validate(o); err != nil {
@@ -103,13 +100,7 @@ func (r *reader) readDescription(line int, h *header, record []cell) string {
 			parts = append(parts, strings.Join(words, " "))
 		}
 	}
-	joined := strings.Join(parts, ", ")
-	if r.confidence == unlikely && !isASCII(joined) {
-		r.addRowNote(line, "the description is left out, because it may not be GBK: save the file as UTF-8 (in Excel, CSV UTF-8), "+
-			"or, if it is Chinese, confirm with --encoding gbk; then import it with --existing update")
-		return ""
-	}
-	text := []rune(joined)
+	text := []rune(strings.Join(parts, ", "))
 	if len(text) > auth.MaxDescription {
 		r.addRowNote(line, fmt.Sprintf("the description is cut to %d characters", auth.MaxDescription))
 	}

@@ -14,10 +14,14 @@ var (
 		"database: export that table as CSV, or let the old broker verify each password once, with mqcluster move start or auth.sources.broker")
 	SheetEmpty = declare(Invalid, "sheet_empty",
 		"there are no users to import: the file must contain one NAME:PASSWORD per line, or a table with a header")
-	SheetNotGBK  = declare(Invalid, "sheet_not_gbk", "the file is UTF-8 or UTF-16, not GBK: omit --encoding")
-	SheetNotText = declare(Invalid, "sheet_not_text", "the file is neither UTF-8 nor GBK: %s", "reason")
+	SheetEncodingNeeded = declare(Invalid, "sheet_encoding_needed", "the file is not UTF-8: save it as UTF-8 (in Excel, CSV UTF-8), "+
+		"or name its encoding with --encoding, such as gbk, big5, shift_jis, euc-kr or windows-1252")
+	SheetEncodingAmbiguous = declare(Invalid, "sheet_encoding_ambiguous", "the file is valid UTF-8, and would have other characters as %s: "+
+		"omit --encoding if it is UTF-8, and otherwise save it as UTF-8 (in Excel, CSV UTF-8)", "encoding")
+	SheetNotGBK  = declare(Invalid, "sheet_not_gbk", "the file is UTF-8 or UTF-16: omit --encoding")
+	SheetNotText = declare(Invalid, "sheet_not_text", "the file is not text in its encoding: %s", "reason")
 	SheetGarbled = declare(Invalid, "sheet_garbled",
-		"the file is not UTF-8, and line %s is not GBK either: save it as UTF-8", "line")
+		"line %s has bytes that are invalid in the file's encoding: check --encoding, or correct the line and save the file as UTF-8", "line")
 	SheetAmbiguous = declare(Invalid, "sheet_ambiguous", "line %s is a header, "+
 		"but the file can also be read as NAME:PASSWORD lines: specify --format table or --format lines", "line")
 	SheetChanged = declare(Conflict, "sheet_changed",
@@ -61,9 +65,9 @@ var (
 		"has a line break or a corrupt character in the password: retype it")
 	RowHashUnknown = declare(Invalid, "row_hash_unknown", "has %s: specify the old broker's algorithm with "+
 		"--hash-algorithm, or use --hash-algorithm plain if these are plain-text passwords", "what")
-	RowEncoding = declare(Invalid, "row_encoding", "is not UTF-8, and may not be GBK either: "+
-		"save the file as UTF-8 (in Excel, CSV UTF-8), or, if it is Chinese, confirm with --encoding gbk")
-	RowNoColon = declare(Invalid, "row_no_colon", "has no colon, and the file has no header: use NAME:PASSWORD, "+
+	// RowEncoding is not returned, but stored audit records may have it.
+	RowEncoding = declare(Invalid, "row_encoding", "is not UTF-8: save the file as UTF-8 (in Excel, CSV UTF-8), or name its encoding with --encoding")
+	RowNoColon  = declare(Invalid, "row_no_colon", "has no colon, and the file has no header: use NAME:PASSWORD, "+
 		"or begin the table with a line such as name,password,roles")
 	RowNoHeader = declare(Invalid, "row_no_header", "looks like a row of a table, and the file has no header: "+
 		"begin the table with a line such as name,password,roles; if it is NAME:PASSWORD, use --format lines")

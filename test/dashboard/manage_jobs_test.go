@@ -101,7 +101,7 @@ func TestAdministrationJobs(t *testing.T) {
 		name string
 		run  func(manageSite, *browser)
 	}{
-		{"500 devices from a sheet", manageSheet}, {"contractor for a week", manageContractor},
+		{"500 devices from a sheet", manageSheet}, {"sheet in Korean", manageKoreanSheet}, {"contractor for a week", manageContractor},
 		{"certificates due next month", manageCertificatesDue}, {"nightly backup elsewhere", manageBackups},
 		{"state in git", manageStateInGit}, {"public certificate", managePublicCertificate},
 	} {
@@ -170,7 +170,7 @@ func manageSheet(s manageSite, b *browser) {
 	b.seeRow(map[string]string{"Row": "503", "Outcome": "Refused", "Details": "into a number"})
 	b.seeRow(map[string]string{"Row": "504", "User": "gateway", "Outcome": "To change", "Details": "New roles and certificate"})
 	b.seeRow(map[string]string{"Row": "2", "User": "meter-1", "Outcome": "To add", "Roles": "车间"})
-	b.see(".preview", "read as GBK")
+	b.see(".preview", "read as GB18030")
 	b.see(".preview .banner.warning", "车间")
 	b.gone("#start-import")
 
@@ -210,6 +210,36 @@ func manageSheet(s manageSite, b *browser) {
 	}
 	manageUserList(b)
 	manageForgetsCredentials(s, b)
+}
+
+// manageKoreanSheet imports a file whose bytes are valid in several encodings.
+func manageKoreanSheet(s manageSite, b *browser) {
+	const sheet = "name,password\r\n\xbf\xc2\xb5\xb5\xb0\xe8,first\r\n"
+	b.goTo("admin/import")
+	b.upload("[name=file]", "korean.csv", sheet)
+	b.press("main form [type=submit]")
+	b.see("main .fail", "Choose its encoding below")
+	b.see("main", "Check the names in the preview")
+	b.gone("#start-import")
+
+	b.fill("[name=encoding]", "gbk")
+	b.seeRow(map[string]string{"Row": "2", "User": "柯档拌"})
+	b.fill("[name=encoding]", "euc-kr")
+	b.seeRow(map[string]string{"Row": "2", "User": "온도계", "Outcome": "To add"})
+	b.shot("admin-import-encoding")
+	b.checkAccessible("the choice of an encoding")
+
+	// Another file does not inherit the choice.
+	b.upload("[name=file]", "another.csv", sheet)
+	b.press("main form [type=submit]")
+	b.see("main .fail", "Choose its encoding below")
+	b.fill("[name=encoding]", "euc-kr")
+	b.click("Import 1 user")
+	b.see("main", "The import is complete")
+	b.click("Done")
+	if manageLogin(b.t, s.n, "온도계", "first") == nil {
+		b.t.Error("the user cannot log in with its Korean name")
+	}
 }
 
 func manageForgetsCredentials(s manageSite, b *browser) {

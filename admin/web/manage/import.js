@@ -1,5 +1,5 @@
 // Importing a device sheet: the form and the preview. import-run.js takes over from there.
-import { events } from '../lib/api.js';
+import { ApiError, events } from '../lib/api.js';
 import { button, card, descriptionOf, fill, h, heading, mark, name, notice, text, tiles } from '../lib/dom.js';
 import { errorText, warningsOf } from '../lib/errors.js';
 import { checkbox, field, form, input, select, valueOf } from '../lib/form.js';
@@ -15,6 +15,9 @@ import { t, tn } from './zh.js';
 
 const maxBytes = 16 << 20;
 const rolesChecked = 50;
+
+/** The errors that another encoding may cure. */
+const encodingErrors = ['sheet_encoding_needed', 'sheet_encoding_ambiguous', 'sheet_not_gbk', 'sheet_garbled'];
 
 /**
  * @param {HTMLElement} box
@@ -35,30 +38,56 @@ function firstSteps(page, onStart) {
   const preview = h('div', { class: 'stack preview' }), progress = h('p', { class: 'hint', role: 'status' });
   let planning = new AbortController();
   const roles = rolePicker('roles', t('Roles for every row'));
+  const encoding = encodingSelect();
+  const encodingField = field(t('Encoding'), encoding, t('Check the names in the preview. If they look wrong, choose another encoding.'));
+  const encodingChoice = h('div', { class: 'encoding', hidden: true }, encodingField);
   const sheetForm = form(sheetFields(roles.element), t('Preview'), async data => {
     planning = new AbortController();
     const signal = AbortSignal.any([page.signal, planning.signal]);
     fill(preview, progress);
     text(progress, t('Reading the file…'));
     try {
-      const request = { ...await requestOf(data), roles: await roles.read() }, { rows, result } = await plan(request, progress, signal);
+      const request = { ...await requestOf(data), encoding: encoding.value, roles: await roles.read() };
+      const { rows, result } = await plan(request, progress, signal);
       const roleWarning = await newRolesNotice(rows, request.roles);
       signal.throwIfAborted();
       fill(preview, previewCard(page, rows, result, roleWarning, () => {
         SheetImport.start({ ...request, if_version: result.version });
         onStart();
       }));
-      preview.scrollIntoView({ block: 'start' });
+      encodingChoice.hidden = false;
+      encodingChoice.scrollIntoView({ block: 'start' });
+    } catch (error) {
+      if (error instanceof ApiError && encodingErrors.includes(error.code)) encodingChoice.hidden = false;
+      throw error;
     } finally {
       progress.remove();
     }
   });
   // A preview is valid only for the file and the options that it was made with.
-  sheetForm.addEventListener('input', () => {
+  sheetForm.addEventListener('input', event => {
     planning.abort();
     fill(preview);
+    if (event.target instanceof HTMLInputElement && event.target.type === 'file') {
+      encoding.value = '';
+      encodingChoice.hidden = true;
+    }
   });
-  return [h('div', { class: 'split' }, card(t('1. Choose the file'), sheetForm), formatCard()), preview];
+  encoding.addEventListener('change', () => {
+    planning.abort();
+    fill(preview);
+    // The form takes no new request until the aborted one has ended.
+    setTimeout(() => sheetForm.requestSubmit());
+  });
+  return [h('div', { class: 'split' }, card(t('1. Choose the file'), sheetForm), formatCard()), encodingChoice, preview];
+}
+
+function encodingSelect() {
+  return select('encoding', [
+    ['', t('Unicode, or GBK with a Chinese header')], ['gbk', t('Simplified Chinese (GBK, GB18030)')], ['big5', t('Traditional Chinese (Big5)')],
+    ['shift_jis', t('Japanese (Shift_JIS)')], ['euc-kr', t('Korean (EUC-KR)')], ['windows-1252', t('Western European (Windows-1252)')],
+    ['windows-1250', t('Central European (Windows-1250)')], ['windows-1251', t('Cyrillic (Windows-1251)')],
+  ]);
 }
 
 /** @param {HTMLElement} rolesField */
@@ -81,7 +110,6 @@ function sheetFields(rolesField) {
         ['keep', t('Leave them unchanged')], ['update', t('Update them from the sheet')], ['replace', t('Update them and replace their credentials')],
       ]))),
     h('details', {}, h('summary', {}, t('File options')), h('div', { class: 'side-by-side' },
-      field(t('Encoding'), select('encoding', [automatic, ['utf-8', 'UTF-8'], ['gbk', 'GBK']])),
       field(t('Format'), select('format', [automatic, ['table', t('Table with a header')], ['lines', t('NAME:PASSWORD lines')]])),
       field(t('Password hash algorithm'), select('hash_algorithm', [automatic, ['plain', t('Plain text')], ...algorithms])),
       field(t('Salt position'), select('salt_position', [['', '–'], ['prefix', t('Prefix')], ['suffix', t('Suffix')], ['disable', t('No salt')]])),
@@ -98,7 +126,7 @@ function formatCard() {
   return card(t('What the sheet looks like'),
     h('p', {}, t('Save the sheet as CSV. The first row names the columns, in English or Chinese. Only the name is required. A location or description is shown with the device and in its alarms. Unknown columns are ignored.')),
     h('pre', {}, example.map(row => row.join(',')).join('\n')),
-    h('p', { class: 'hint' }, t('UTF-8, UTF-16 and GBK are recognised, as are Mosquitto password files and user tables from EMQX.')),
+    h('p', { class: 'hint' }, t('Mosquitto password files and user tables from EMQX are recognised too. If the file is not Unicode, you can choose its encoding at the preview.')),
     h('p', {}, button(t('Download a template'), () => downloadCsv('devices', example))));
 }
 
@@ -115,7 +143,7 @@ async function requestOf(data) {
     existing: valueOf(data, 'existing'),
     generate_passwords: data.has('passwords'), generate_certs: data.has('certs'),
     cert_lifetime_ns: Number(valueOf(data, 'cert_days')) * dayNs, cert_algorithm: valueOf(data, 'cert_algorithm'),
-    encoding: valueOf(data, 'encoding'), format: valueOf(data, 'format'),
+    format: valueOf(data, 'format'),
     hash_algorithm: valueOf(data, 'hash_algorithm'), salt_position: valueOf(data, 'salt_position'), iterations: Number(valueOf(data, 'iterations')),
     time_zone: Intl.DateTimeFormat().resolvedOptions().timeZone,
   };

@@ -49,9 +49,11 @@ repeat an import.
 A table has a header with the columns name, password, and optionally roles, expires,
 description and location, in any order. The last two together become the user's
 description. Other columns are ignored. The separator can be a comma, a
-semicolon or a tab, and the encoding UTF-8, UTF-16 or GBK. A file without a header has
-lines of the form NAME:PASSWORD or NAME:HASH; empty lines and lines that begin with #
-are skipped.
+semicolon or a tab. A file without a header has lines of the form NAME:PASSWORD or
+NAME:HASH; empty lines and lines that begin with # are skipped.
+
+UTF-8 and UTF-16 need no flag, and neither does GBK or GB18030 if the header has Chinese
+column names. Any other file needs --encoding.
 
 Mosquitto, VerneMQ, bcrypt and argon2id hashes are recognised automatically, and so is the
 JSON data export of EMQX 4. A table from EMQX, or a JSON user list for EMQX 5, needs
@@ -94,7 +96,7 @@ run with the same directory resumes where the first one stopped.`,
 	f.StringVar(&o.Hashes.SaltPosition, "salt-position", "", "salt position used by EMQX: prefix, suffix or disable")
 	f.IntVar(&o.Hashes.Iterations, "iterations", 0, "number of PBKDF2 iterations used by EMQX")
 	f.StringVar(&o.Format, "format", "", "file format: table or lines (default: detected automatically)")
-	f.StringVar(&o.Encoding, "encoding", "", "file encoding: utf-8 or gbk (default: detected automatically)")
+	f.StringVar(&o.Encoding, "encoding", "", "encoding of a file that is not Unicode, such as gbk, big5, shift_jis, euc-kr or windows-1252")
 	return cmd
 }
 
