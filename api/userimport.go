@@ -2,7 +2,10 @@ package api
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
+
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 // MaxImport is the largest number of users in a UserImport.
@@ -49,6 +52,33 @@ type UserEntry struct {
 	// When its access ends: an RFC 3339 time, a date for the end of that day in UTC, or never.
 	Expires     string `json:"expires,omitempty"`
 	Description string `json:"description,omitempty"` // what and where the device is, in at most 200 characters
+}
+
+// entryArg is the argument of an error that numbers the refused user of a UserImport, from 1.
+const entryArg = "entry"
+
+// RefuseEntry returns the error for the user with index i in a UserImport. It keeps the code that reason must have.
+func RefuseEntry(i int, reason error) error {
+	e := fault.From(fmt.Errorf("user %d of the import: %w", i+1, reason))
+	e.Args[entryArg] = strconv.Itoa(i + 1)
+	return e
+}
+
+// RefusedEntry returns what RefuseEntry was called with, so that a client can name the user in its own way. The reason is
+// nil for any other error.
+func RefusedEntry(err error) (i int, reason error) {
+	if err == nil {
+		return 0, nil
+	}
+	e := fault.From(err)
+	n, _ := strconv.Atoi(e.Args[entryArg])
+	if n < 1 {
+		return 0, nil
+	}
+	e.Msg = strings.TrimPrefix(e.Msg, e.Args[fault.Before])
+	delete(e.Args, fault.Before)
+	delete(e.Args, entryArg)
+	return n - 1, e
 }
 
 // UserImportResult counts the users of an import.

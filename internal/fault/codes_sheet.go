@@ -26,6 +26,8 @@ var (
 		"but the file can also be read as NAME:PASSWORD lines: specify --format table or --format lines", "line")
 	SheetChanged = declare(Conflict, "sheet_changed",
 		"nothing was imported, because users of this sheet were changed by somebody else in the meantime: preview it again")
+	ImportAPIRole = declare(Invalid, "import_api_role", "it would get access to the dashboard and the API with the role %s: "+
+		"remove the row or the role, or import such users separately and name that role with --role", "role")
 	NoteEncoding = declare(Invalid, "note_encoding", "the file is not UTF-8 and is read as %s", "encoding")
 	NoteColumns  = declare(Invalid, "note_columns", "ignored: %s", "what")
 	NotePreamble = declare(Invalid, "note_preamble", "the text above the header on line %s is ignored", "line")

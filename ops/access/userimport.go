@@ -58,7 +58,7 @@ func (s *Service) commitImport(ctx context.Context, r api.UserImport, guardPassw
 	out := api.UserImportResult{Change: api.Change{NotApplied: []string{}}}
 	for i, e := range r.Users {
 		if u, exists := s.Store.Policy().User(e.Name); exists && u.Tenant != api.TenantFrom(ctx) {
-			return out, fmt.Errorf("user %d of the import: %w; delete the rows of all such users", i+1, fault.TenantDiffers.New(e.Name))
+			return out, api.RefuseEntry(i, fmt.Errorf("%w; delete the rows of all such users", fault.TenantDiffers.New(e.Name)))
 		}
 	}
 	puts, err := s.planImport(ctx, r, guardPasswords, &out)
@@ -84,8 +84,7 @@ func (s *Service) commitImport(ctx context.Context, r api.UserImport, guardPassw
 }
 
 // checkImport validates every user before any is changed. Its error goes to the audit log, so it gives row
-// numbers and quotes nothing: in a misread file, any field may hold a password. The command line replaces
-// "user N of the import" with the line of its file.
+// numbers and quotes nothing: in a misread file, any field may hold a password.
 func checkImport(r api.UserImport) error {
 	if n := len(r.Users); n > api.MaxImport {
 		return fmt.Errorf("too many users for one import (%d): send at most %d", n, api.MaxImport)
@@ -149,7 +148,7 @@ func (s *Service) planImport(ctx context.Context, r api.UserImport, guardPasswor
 		}
 		puts[i], outcomes[i] = PlanUser(r, e, u, known)
 		if role := unrequestedAPIRole(r, puts[i], u, guardPasswords); role != "" {
-			return fault.Errorf(fault.Invalid, "user %d of the import: it would get access to the dashboard and the API with the role %s: remove the row or the role, or import such users separately with --role %[2]s", i+1, role)
+			return api.RefuseEntry(i, fault.ImportAPIRole.New(role))
 		}
 		if puts[i] != nil && puts[i].Hash != nil && len(e.Password) > 0 && !r.DryRun {
 			s.Auth.AddScramIfEnabled(puts[i], e.Password)
@@ -163,7 +162,7 @@ func (s *Service) planImport(ctx context.Context, r api.UserImport, guardPasswor
 	for i, put := range puts {
 		weak, err := s.checkUserPassword(put, r.Users[i].Password)
 		if err != nil {
-			return nil, fmt.Errorf("user %d of the import: %w", i+1, err)
+			return nil, api.RefuseEntry(i, err)
 		}
 		if len(out.Warnings) == 0 {
 			out.Warn(weak...)

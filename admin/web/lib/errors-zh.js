@@ -136,6 +136,7 @@ export const chinese = {
   sheet_garbled: '第 {line} 行含有在此编码中无效的字节。请在下方选择其他编码，或修正该行后另存为“CSV UTF-8”。',
   sheet_ambiguous: '该文件有两种可能的读法。请在“文件选项”中选择格式。',
   sheet_changed: '预览之后，其他人修改了清单中的用户，因此未导入任何内容。请重新预览。',
+  import_api_role: '该用户会通过角色 {role} 获得仪表盘和 API 的访问权限。请删除该行或该角色，或者单独导入这类用户，并用 --role 指定该角色。',
   note_encoding: '文件已按 {encoding} 编码读取。',
   note_columns: '已忽略：{what}',
   note_preamble: '第 {line} 行表头之前的内容已忽略。',

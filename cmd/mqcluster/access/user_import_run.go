@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -15,8 +13,6 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/auth/sheet"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
-	"github.com/mqcluster/mqcluster/fsm"
-	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 // importBatchSize is the number of users in one request. A node takes a few seconds to hash their passwords.
@@ -86,7 +82,9 @@ func (run *importRun) close() {
 // run performs the import. It makes every check before the first change, and saves each generated secret
 // before it sends it to the cluster.
 func (run *importRun) run(ctx context.Context) error {
-	run.dropUnsupportedDescriptions(ctx)
+	if err := run.checkRoles(); err != nil {
+		return fmt.Errorf("nothing was imported: %w", err)
+	}
 	if err := run.markExistingUsers(ctx); err != nil {
 		return fmt.Errorf("nothing was imported: %w", err)
 	}
@@ -96,9 +94,6 @@ func (run *importRun) run(ctx context.Context) error {
 		}
 	}
 	if err := run.checkTenants(ctx); err != nil {
-		return fmt.Errorf("nothing was imported: %w", err)
-	}
-	if err := run.checkFeatureLevel(ctx); err != nil {
 		return fmt.Errorf("nothing was imported: %w", err)
 	}
 	if run.passwords {
@@ -148,30 +143,14 @@ func (run *importRun) markExistingUsers(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// importPosition matches the words with which a node's error refers to a user by its position in the request.
-var importPosition = regexp.MustCompile(`user (\d+) of the import`)
-
-// lineError wraps a node's error, and replaces its positions in the request with line numbers of the file.
-type lineError struct {
-	text  string
-	cause error
-}
-
-func (e lineError) Error() string { return e.text }
-func (e lineError) Unwrap() error { return e.cause }
-
-// sendRows sends r, whose users correspond to rows. An error refers to the rows by their line numbers.
-func (run *importRun) sendRows(ctx context.Context, r api.UserImport, rows []*importRow) (api.UserImportResult, error) {
-	result, err := callNode(ctx, run, run.client.ImportUsers, r)
-	if err == nil {
-		return result, nil
-	}
-	return result, lineError{cause: err, text: importPosition.ReplaceAllStringFunc(err.Error(), func(position string) string {
-		if n, _ := strconv.Atoi(strings.Fields(position)[1]); n >= 1 && n <= len(rows) {
-			return fmt.Sprintf("line %d", rows[n-1].Line)
+// checkRoles refuses a row that has too many roles together with those of --role.
+func (run *importRun) checkRoles() error {
+	for _, row := range run.rows {
+		if err := auth.ValidRoles(row.Roles); err != nil {
+			return fmt.Errorf("line %d: %w", row.Line, err)
 		}
-		return position
-	})}
+	}
+	return nil
 }
 
 func (row *importRow) apiEntry() api.UserEntry {
@@ -181,56 +160,6 @@ func (row *importRow) apiEntry() api.UserEntry {
 	}
 }
 
-// dropUnsupportedDescriptions leaves the descriptions out if a node is too old for them, as versions before 0.5.0 did.
-func (run *importRun) dropUnsupportedDescriptions(ctx context.Context) {
-	i := slices.IndexFunc(run.rows, func(row *importRow) bool { return row.Description != "" })
-	if i < 0 {
-		return
-	}
-	one := api.UserEntry{Name: run.rows[i].Name, NoPassword: true}
-	fails := func() bool {
-		_, err := run.sendRows(ctx, api.UserImport{Users: []api.UserEntry{one}, DryRun: true}, run.rows[i:i+1])
-		return fault.KindOf(err) == fault.Invalid || fault.KindOf(err) == fault.Conflict
-	}
-	failsAnyway := fails()
-	if one.Description = run.rows[i].Description; failsAnyway || !fails() {
-		return
-	}
-	fmt.Fprintln(run.remote.Err, "warning: the descriptions are left out until every node is upgraded: import the file again then")
-	for _, row := range run.rows {
-		row.Description = ""
-	}
-}
-
-// checkFeatureLevel sends a dry run with one row of each kind that needs a feature level, so that a cluster
-// with an older node refuses the file before the first batch instead of halfway.
-func (run *importRun) checkFeatureLevel(ctx context.Context) error {
-	if len(run.rows) <= importBatchSize && run.files == nil {
-		return nil // The node validates a single request as a whole.
-	}
-	type needs struct{ foreign, emqx, expiry, noPassword bool }
-	seen := map[needs]bool{{}: true}
-	request := api.UserImport{Roles: run.roles, DryRun: true}
-	var tried []*importRow
-	for _, row := range run.rows {
-		generates := run.passwords && row.LacksPassword() && !row.keepsPassword
-		n := needs{auth.Foreign(row.Hash), auth.FromEMQX(row.Hash), row.Expires != nil && !row.Expires.IsZero(), row.LacksPassword() && !generates}
-		if !seen[n] {
-			seen[n] = true
-			e := row.apiEntry()
-			if generates {
-				e.NoPassword, e.Password = false, sheet.NewPassword()
-			}
-			request.Users, tried = append(request.Users, e), append(tried, row)
-		}
-	}
-	if len(request.Users) == 0 {
-		return nil
-	}
-	_, err := run.sendRows(ctx, request, tried)
-	return err
-}
-
 // generatePasswords gives each new user without a password the one from an earlier run, or a
 // new one. An existing user gets none: its password may have been changed since that run.
 func (run *importRun) generatePasswords(ctx context.Context) error {
@@ -238,16 +167,6 @@ func (run *importRun) generatePasswords(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	status, err := callNode(ctx, run, func(ctx context.Context, _ api.None) (api.Status, error) {
-		if run.client.Tenant != "" {
-			return api.Status{}, nil // A tenant has no status, and exists only if all nodes have the level.
-		}
-		return run.client.Status(ctx)
-	}, api.None{})
-	if err != nil {
-		return err
-	}
-	fastHash := !slices.ContainsFunc(status.Members, func(m api.Member) bool { return m.Level < fsm.LevelV040 })
 	minLength, err := minPasswordLength(ctx, run.remote, run.client, *cmp.Or(run.roles, new([]string)))
 	if err != nil {
 		return err
@@ -263,7 +182,7 @@ func (run *importRun) generatePasswords(ctx context.Context) error {
 			row.outcome = api.UserOutcome{Name: row.Name, Action: api.UserSkipped, Differs: []string{"password"}}
 			run.result.Count(row.outcome)
 		default:
-			row.GeneratePassword(fastHash, minLength)
+			row.GeneratePassword(true, minLength)
 			row.generated = true
 			run.fresh = append(run.fresh, row)
 		}
@@ -310,7 +229,10 @@ func (run *importRun) sendBatches(ctx context.Context) error {
 		for _, row := range batch {
 			request.Users = append(request.Users, row.apiEntry())
 		}
-		result, err := run.sendRows(ctx, request, batch)
+		result, err := callNode(ctx, run, run.client.ImportUsers, request)
+		if i, reason := api.RefusedEntry(err); reason != nil && i < len(batch) {
+			err = fmt.Errorf("line %d: %w", batch[i].Line, reason)
+		}
 		switch {
 		case err != nil && run.dryRun:
 			return err

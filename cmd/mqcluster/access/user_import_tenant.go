@@ -21,9 +21,6 @@ func (run *importRun) checkTenants(ctx context.Context) error {
 	tenants, err := callNode(ctx, run, func(ctx context.Context, _ api.None) ([]api.Tenant, error) {
 		return run.client.ListTenants(ctx)
 	}, api.None{})
-	if fault.KindOf(err) == fault.NotFound { // The node is too old to have tenants.
-		return nil
-	}
 	if err != nil || len(tenants) == 0 {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/auth/sheet"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/internal/fault"
@@ -25,9 +26,7 @@ type importNode struct {
 	ca        *mtls.CA
 	passwords map[string]string
 	certs     []api.Cert
-	members   []api.Member
 	requests  []api.UserImport
-	old       bool // it is below the feature level of expiry dates
 	// loseAnswer counts changes down; the one that reaches 0 is made, and its answer is lost.
 	loseAnswer int
 	unlisted   string // a user that is added after the users were listed
@@ -54,10 +53,7 @@ func (n *importNode) importUsers(_ context.Context, r api.UserImport) (out api.U
 	n.requests = append(n.requests, r)
 	for i, e := range r.Users {
 		if e.Name == n.refused {
-			return out, fault.Errorf(fault.Invalid, "user %d of the import: it has too many roles", i+1)
-		}
-		if n.old && e.Expires != "" {
-			return out, errors.New("update every node first")
+			return out, api.RefuseEntry(i, fault.PasswordTooShort.New(12))
 		}
 		o := api.UserOutcome{Name: e.Name, Action: api.UserChanged}
 		switch password, known := n.passwords[e.Name]; {
@@ -110,7 +106,6 @@ func (n *importNode) load(text string, o importFlags) (string, error) {
 	}
 	c := &api.Client{}
 	c.ImportUsers, c.IssueCert = n.importUsers, n.issueCert
-	c.Status = func(context.Context) (api.Status, error) { return api.Status{Members: n.members}, nil }
 	c.ListTenants = func(context.Context) ([]api.Tenant, error) { return nil, nil }
 	c.CA = func(context.Context) (api.CACerts, error) {
 		return api.CACerts{PEM: n.ca.CertPEM(), DevicePEM: n.ca.CertPEM()}, nil
@@ -218,16 +213,6 @@ func TestImportKeepsExistingUsers(t *testing.T) {
 	}
 }
 
-// A node of an earlier release refuses fields that it does not know.
-func TestImportOfLinesSendsReleasedFields(t *testing.T) {
-	n := newImportNode(t)
-	n.mustLoad(t, "a:p\n", importFlags{})
-	want := []api.UserImport{{Users: []api.UserEntry{{Name: "a", Password: []byte{0}}}}} // wiped by now
-	if diff := cmp.Diff(want, n.requests); diff != "" {
-		t.Error(diff)
-	}
-}
-
 func TestImportDryRun(t *testing.T) {
 	n := newImportNode(t)
 	n.passwords["b"] = "old"
@@ -240,10 +225,6 @@ func TestImportDryRun(t *testing.T) {
 }
 
 func TestImportChecksBeforeItChanges(t *testing.T) {
-	var many strings.Builder
-	for i := range importBatchSize {
-		fmt.Fprintf(&many, "many%d,\n", i)
-	}
 	write := func(name string) func(*importNode, string) error {
 		return func(_ *importNode, dir string) error {
 			return os.WriteFile(filepath.Join(dir, name), []byte("mine\n"), 0o600)
@@ -257,7 +238,6 @@ func TestImportChecksBeforeItChanges(t *testing.T) {
 		{rows: "CA,", want: "cannot be used as a file name"},
 		{rows: "NEW,", want: "line 4 has a name that differs only in letter case from line 3"},
 		{rows: strings.Repeat("x", 65) + ",", want: "too long for a certificate"},
-		{rows: many.String() + "last,2040-01-01", want: "update every node first", prepare: func(n *importNode, _ string) error { n.old = true; return nil }},
 		{want: "new.pem is not this cluster's certificate for the user", prepare: func(_ *importNode, dir string) error {
 			return os.Link(filepath.Join(dir, "dev.pem"), filepath.Join(dir, "new.pem"))
 		}},
@@ -354,16 +334,27 @@ func TestImportUpdateAcceptsEmptyCells(t *testing.T) {
 }
 
 func TestImportNamesTheLineThatTheNodeRefuses(t *testing.T) {
-	for _, last := range []string{"bad,p,", "bad,p,2040-01-01"} { // in the second batch, and in the trial request
-		text := []byte("name,password,expires\n")
-		for i := range importBatchSize {
-			text = fmt.Appendf(text, "u%d,p,\n", i)
-		}
-		n := newImportNode(t)
-		n.refused = "bad"
-		_, err := n.load(string(text)+last, importFlags{})
-		if want := fmt.Sprintf("line %d: it has", importBatchSize+2); err == nil || !strings.Contains(err.Error(), want) || fault.KindOf(err) != fault.Invalid {
-			t.Errorf("%s: %v, want %q", last, err, want)
-		}
+	text := []byte("name,password\n")
+	for i := range importBatchSize + 1 {
+		text = fmt.Appendf(text, "u%d,p\n", i)
+	}
+	n := newImportNode(t)
+	n.refused = "bad"
+	_, err := n.load(string(text)+"bad,p", importFlags{})
+	want := fmt.Sprintf("100 of 102 users were imported: line 103: %v", fault.PasswordTooShort.New(12))
+	if err == nil || err.Error() != want || fault.From(err).Code != fault.PasswordTooShort {
+		t.Errorf("%v, want %q", err, want)
+	}
+}
+
+func TestImportCountsTheRolesOfTheFlag(t *testing.T) {
+	var roles []string
+	for auth.ValidRoles(append(roles, "own")) == nil {
+		roles = append(roles, fmt.Sprint("r", len(roles)))
+	}
+	n := newImportNode(t)
+	_, err := n.load("name,password,roles\na,p,\nb,p,own", importFlags{roles: &roles})
+	if err == nil || !strings.HasPrefix(err.Error(), "nothing was imported: line 3: ") || len(n.requests) > 0 {
+		t.Errorf("%v after %d requests", err, len(n.requests))
 	}
 }

@@ -35,6 +35,12 @@ func TestUserImportSpreadsheet(t *testing.T) {
 		shown := n.Refuses("username:password\ndev2:Hidden2\n", "line 1 looks like a header") +
 			n.Refuses("dev3,Hidden3,a4:cf:12:00:00:01\n", "line 1 looks like a row of a table") +
 			n.Refuses("dev4\tHidden4\t2026-12-01 08:00\n", "line 1 looks like a row of a table")
+		// The node finds this fault, and the command names its line.
+		shown += n.Refuses("name,password,roles\n\ndev5,Hidden5,\ndev6,Hidden6,api-admin\n", "imported: line 4: it would get access to the dashboard")
+		const korean = "name,password\n\xbf\xc2\xb5\xb5\xb0\xe8,Hidden7\n"
+		shown += n.Refuses(korean, "--encoding")
+		n.Load(korean, "1 users added", "--encoding", "euc-kr")
+		n.LogsIn("온도계", "Hidden7", true)
 		n.LogsIn("username", "password", false)
 		n.LogsIn("dev2", "Hidden2", false)
 
