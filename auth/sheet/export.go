@@ -79,16 +79,14 @@ func AppendRow(out []byte, cells ...string) []byte {
 	return append(out, '\n')
 }
 
-// GeneratePassword gives u a new random password of at least minLength characters and, with fastHash, also its
-// auth.FastHash. Creating the two together keeps any other password from getting that hash.
-func (u *User) GeneratePassword(fastHash bool, minLength int) {
+// GeneratePassword gives u a new random password of at least minLength characters, and its auth.FastHash.
+// Creating the two together keeps any other password from getting that hash.
+func (u *User) GeneratePassword(minLength int) {
 	u.Password = NewPassword()
 	for len(u.Password) < minLength {
 		u.Password = append(u.Password, NewPassword()...)
 	}
-	if fastHash {
-		u.Hash = auth.FastHash(u.Password)
-	}
+	u.Hash = auth.FastHash(u.Password)
 }
 
 // PasswordLength is the length of the shortest generated password.

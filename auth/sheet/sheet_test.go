@@ -394,7 +394,7 @@ func TestNewPassword(t *testing.T) {
 func TestGeneratedPasswordHasTheMinimumLength(t *testing.T) {
 	for minLength, want := range map[int]int{0: 20, 20: 20, 21: 40, 64: 80} {
 		var u User
-		if u.GeneratePassword(false, minLength); len(u.Password) != want {
+		if u.GeneratePassword(minLength); len(u.Password) != want {
 			t.Errorf("a minimum of %d gives %d characters, want %d", minLength, len(u.Password), want)
 		}
 	}

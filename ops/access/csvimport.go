@@ -242,7 +242,7 @@ func (run *csvImport) importRows(ctx context.Context, rows []csvRow) ([]api.User
 		for i := range rows {
 			if row := &rows[i]; keep == (!row.exists || row.untouched) {
 				if row.newPassword && !run.dryRun {
-					row.GeneratePassword(true, minLengthFor(row.Roles, run.minLength))
+					row.GeneratePassword(minLengthFor(row.Roles, run.minLength))
 				}
 				request.Users, at = append(request.Users, row.importEntry()), append(at, i)
 			}

@@ -142,7 +142,7 @@ func (s *Service) setPassword(put *logpb.UserPut, r api.UserSet) (generated stri
 	stored, _ := s.Store.Policy().User(put.Name)
 	minLength := minLengthFor(slices.Concat(stored.Roles, put.Roles), s.Store.Limits().PasswordMinLength)
 	var u sheet.User
-	u.GeneratePassword(true, minLength)
+	u.GeneratePassword(minLength)
 	return string(u.Password), s.setGeneratedPassword(put, u.Password, u.Hash)
 }
 

@@ -182,7 +182,7 @@ func (run *importRun) generatePasswords(ctx context.Context) error {
 			row.outcome = api.UserOutcome{Name: row.Name, Action: api.UserSkipped, Differs: []string{"password"}}
 			run.result.Count(row.outcome)
 		default:
-			row.GeneratePassword(true, minLength)
+			row.GeneratePassword(minLength)
 			row.generated = true
 			run.fresh = append(run.fresh, row)
 		}

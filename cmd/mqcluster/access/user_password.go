@@ -77,7 +77,7 @@ func setGeneratedPassword(ctx context.Context, r *cli.Remote, c *api.Client, nam
 // but then a lost response would lose the password.
 func generatePassword(ctx context.Context, r *cli.Remote, c *api.Client, roles []string) (u sheet.User, _ error) {
 	minLength, err := minPasswordLength(ctx, r, c, roles)
-	u.GeneratePassword(true, minLength)
+	u.GeneratePassword(minLength)
 	return u, err
 }
 
