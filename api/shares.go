@@ -157,7 +157,7 @@ type ShareMember struct {
 	QoS     int    `json:"qos"`               // the QoS of its subscription
 	Held    int    `json:"held"`              // the number of messages that it was given and has not acknowledged
 	Skipped int    `json:"skipped,omitempty"` // how many of those are overdue, and wait until it reconnects
-	// The most messages that it is sent at a time; absent at QoS 0, and until all nodes are upgraded.
+	// The most messages that it is sent at a time; absent at QoS 0.
 	Window int `json:"window,omitempty"`
 	// How many of the 256 partitions it owns; present with the strategies topic and client.
 	Partitions *int `json:"partitions,omitempty"`

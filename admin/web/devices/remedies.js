@@ -208,8 +208,8 @@ export const remedies = {
   overtaken: { pages: ['nodes'], cause: 'QoS 0 消息因乱序到达被丢弃', zh: '查明该节点暂停或落后的原因，或改用 QoS 1 发布' },
   single_copy: {
     pages: ['overlap'], cause: '多个订阅标识符合用一份消息，Node-RED 会丢弃这样的消息',
-    en: 'if the client misses messages, set subscriptions.overlap to separate once all nodes are upgraded',
-    zh: '如果客户端收不到消息，请在所有节点升级后把 subscriptions.overlap 设为 separate',
+    en: 'if the client misses messages, set subscriptions.overlap to separate',
+    zh: '如果客户端收不到消息，请把 subscriptions.overlap 设为 separate',
   },
   emqx_off: {
     pages: ['device'], cause: '使用了 EMQX 的 $queue/ 或客户端事件，但 compatibility.emqx 未开启',
