@@ -142,8 +142,8 @@ func checkFeatureLevel(s *api.Status, q api.StopQuery) api.StopCheck {
 		low, high = min(low, m.Level), max(high, m.Level)
 	}
 	release := cmp.Or(q.Version, "the new version")
-	// The cluster may have used the features that all members supported at once. Older nodes do not say which.
-	needed := max(s.ReachedLevel, low)
+	// The cluster may have used the features that all members supported at once.
+	needed := s.ReachedLevel
 	c := api.StopCheck{Check: "feature level", OK: to >= needed, Found: fmt.Sprintf("%s supports level %d, the members %d to %d", release, to, low, high)}
 	if low == high {
 		c.Found = fmt.Sprintf("%s supports level %d, the members %d", release, to, high)

@@ -10,8 +10,12 @@ import (
 // Level is the highest feature level that this binary supports.
 const Level = LevelV070
 
-// MinLevel is the feature level that all code outside this package assumes. It is that of the previous release.
-const MinLevel = LevelV060
+// MinLevel is the feature level that all code outside this package assumes, and MinRelease is the release that added
+// it. A rolling upgrade starts from that release.
+const (
+	MinLevel   = LevelV060
+	MinRelease = "0.6.0"
+)
 
 // A feature level names the commands and behaviour that a cluster may use once every member supports them.
 // The first version is level 1, and each comment lists what its level adds.

@@ -77,8 +77,11 @@ prints a warning. On a terminal it then asks before it goes on, unless --yes is 
 // confirmStop warns if stopping the node has consequences, and then asks the operator if there is one at a terminal.
 func confirmStop(cmd *cobra.Command, r *cli.Remote, yes bool) error {
 	var verdict api.StopVerdict
-	if err := r.Call(cmd, func(ctx context.Context, c *api.Client) (err error) {
-		verdict, err = checkStop(ctx, c, api.StopQuery{})
+	if err := r.Call(cmd, func(ctx context.Context, c *api.Client) error {
+		status, err := c.Status(ctx)
+		if err == nil {
+			verdict, err = c.CheckStop(ctx, api.StopQuery{Node: status.Node})
+		}
 		return err
 	}); err != nil {
 		return err

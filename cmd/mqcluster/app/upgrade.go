@@ -19,7 +19,6 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/fsm"
-	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/textfile"
 )
 
@@ -42,9 +41,12 @@ newer binary uses only the features that all members support. So a node can go b
 the previous version until the last member is upgraded. After that, the cluster refuses
 the previous version, and this check fails for it.
 
+A rolling upgrade starts from version ` + fsm.MinRelease + `. The check fails for an older cluster, if
+you run it with the new binary.
+
 To perform a rolling upgrade, follow these steps on one node at a time:
 
-  1. Run mqcluster upgrade --check --to NEW-BINARY, and continue only if it succeeds.
+  1. Run NEW-BINARY upgrade --check --to NEW-BINARY, and continue only if it succeeds.
   2. Run mqcluster drain --stop, which disconnects the clients and stops the node.
   3. Install the new package or binary, and start the node.
   4. Wait until mqcluster status --check succeeds.`,
@@ -61,7 +63,7 @@ To perform a rolling upgrade, follow these steps on one node at a time:
 		if !check {
 			return cli.Usagef("--check is required: this command only checks whether an upgrade is safe; to upgrade, install the new binary and restart the node")
 		}
-		q := api.StopQuery{Node: node}
+		var q api.StopQuery
 		if to != "" {
 			build, err := readTargetBuild(cmd.Context(), to)
 			if err != nil {
@@ -70,7 +72,16 @@ To perform a rolling upgrade, follow these steps on one node at a time:
 			q.Level, q.Version = int(build.Level), build.Version
 		}
 		return r.Call(cmd, func(ctx context.Context, c *api.Client) error {
-			verdict, err := checkStop(ctx, c, q)
+			status, err := c.Status(ctx)
+			if err != nil {
+				return err
+			}
+			q.Node = cmp.Or(node, status.Node)
+			// The nodes of a cluster that is too old cannot know that, so this binary judges it.
+			if path := alarm.UpgradePath(&status); !path.OK && (to == "" || q.Level > fsm.MinLevel) {
+				return reportUpgrade(r, q.Node, []api.StopCheck{path})
+			}
+			verdict, err := c.CheckStop(ctx, q)
 			if err != nil {
 				return err
 			}
@@ -78,23 +89,6 @@ To perform a rolling upgrade, follow these steps on one node at a time:
 		})
 	}
 	return cmd
-}
-
-// checkStop asks whether a node, by default the one that responds, can be stopped. For a node before 0.5.0, which has
-// no such operation, the same judge is applied to its status.
-func checkStop(ctx context.Context, c *api.Client, q api.StopQuery) (api.StopVerdict, error) {
-	status, err := c.Status(ctx)
-	if q.Node = cmp.Or(q.Node, status.Node); err != nil {
-		return api.StopVerdict{}, err
-	}
-	if status.Level >= fsm.LevelV050 {
-		return c.CheckStop(ctx, q)
-	}
-	var problem string
-	if _, err := c.PlanConfig(ctx, api.ConfigRequest{}); q.Node == status.Node && fault.KindOf(err) == fault.Invalid {
-		problem = err.Error()
-	}
-	return alarm.CheckStop(&status, q, problem), nil
 }
 
 func reportUpgrade(r *cli.Remote, node string, checks []api.StopCheck) error {

@@ -1,0 +1,33 @@
+package alarm
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/fsm"
+)
+
+func TestUpgradePath(t *testing.T) {
+	const advice = "upgrade to 0.6.0 first, or stop all nodes and start them with the new version"
+	const old = fsm.MinLevel - 1
+	for name, tt := range map[string]struct {
+		reached uint32
+		b       api.Member
+		want    string // the end of the error
+	}{
+		"the previous release":        {fsm.MinLevel, api.Member{Level: fsm.MinLevel, Up: true}, "<nil>"},
+		"a member that never started": {fsm.MinLevel, api.Member{}, "<nil>"},
+		"this release":                {fsm.Level, api.Member{Level: fsm.Level}, "<nil>"},
+		"an older member":             {old, api.Member{Level: old, Up: true}, "below it: b: " + advice},
+		"an older member is down":     {old, api.Member{Level: old}, advice + "; if a member will not return, remove it with mqcluster leave b"},
+		"no level is reported":        {0, api.Member{Up: true}, advice},
+	} {
+		tt.b.Node = "b"
+		s := &api.Status{ReachedLevel: tt.reached, Members: []api.Member{{Node: "a", Level: fsm.MinLevel, Up: true}, tt.b}}
+		if got := fmt.Sprint(CheckUpgradePath(s)); !strings.HasSuffix(got, tt.want) {
+			t.Errorf("%s: got %q, want it to end with %q", name, got, tt.want)
+		}
+	}
+}
