@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/datadir"
 	"github.com/mqcluster/mqcluster/test/support/require"
 	"github.com/mqcluster/mqcluster/test/support/seed"
@@ -24,7 +25,7 @@ type world struct {
 
 // newWorld returns the wanted hosts, and a healthy cluster of the members whose hosts are all current.
 func newWorld(wanted, members string) world {
-	w := world{&survey{site: &site{Hosts: map[string]string{}, Address: "10.0.0.10"}, reports: map[string]report{}, level: 21}, new([]api.Member)}
+	w := world{&survey{site: &site{Hosts: map[string]string{}, Address: "10.0.0.10"}, reports: map[string]report{}, level: fsm.Level}, new([]api.Member)}
 	for name := range strings.SplitSeq(wanted, "") {
 		w.Hosts[name], w.reports[name] = addressOf(name), report{Host: name}
 	}
@@ -35,7 +36,7 @@ func newWorld(wanted, members string) world {
 		w.reports[m.Node] = report{Host: m.Node, facts: facts{
 			Record: &datadir.Record{Node: m.Node, ClusterID: "1", ClusterName: "plant", Peers: map[string]string{"a": "", "b": ""}},
 			Status: &api.Status{
-				ClusterID: "1", Node: m.Node, Leader: "b", Quorum: true, Members: *w.members, ReachedLevel: 21,
+				ClusterID: "1", Node: m.Node, Leader: "b", Quorum: true, Members: *w.members, Level: fsm.Level, ReachedLevel: fsm.Level,
 				Readiness: api.Readiness{Lease: true, CaughtUp: true, Serving: true},
 			},
 			RunsPackage: true, NodeIsCurrent: true, EndpointIsCurrent: true, HasEndpoint: true, Holds: i == 0, MACs: []string{m.Node},
@@ -164,11 +165,46 @@ func TestRefusals(t *testing.T) {
 		"another name":               healthy().edit("c", func(r *report) { r.facts = facts{} }),
 		"stop being a witness":       healthy().editMember("c", func(m *api.Member) { m.Witness = true }),
 		"node c is drained":          healthy().editMember("c", func(m *api.Member) { m.Draining = true }),
-		"older than the cluster":     healthy().edit("b", func(r *report) { r.Status.ReachedLevel = 22 }),
+		"older than the cluster":     healthy().edit("b", func(r *report) { r.Status.ReachedLevel = fsm.Level + 1 }),
 		"serve different copies of ": healthy().edit("c", func(r *report) { r.Record.Generation = "2" }),
 	} {
 		if steps, err := w.plan(); len(steps) > 0 || !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("want %q, got %v and %v", want, steps, err)
+		}
+	}
+}
+
+func TestUpgradePath(t *testing.T) {
+	const advice = "upgrade to 0.6.0 first, or stop all nodes and start them with the new version"
+	// running returns a cluster that has reached a level, and whose nodes a, b and c have these levels.
+	running := func(reached uint32, levels ...uint32) world {
+		w := newWorld("abc", "abc")
+		for i, name := range []string{"a", "b", "c"} {
+			w.editMember(name, func(m *api.Member) { m.Level = levels[i] }).edit(name, func(r *report) {
+				if r.Status.Level, r.Status.ReachedLevel = levels[i], reached; levels[i] != fsm.Level {
+					outdated(r)
+				}
+			})
+		}
+		return w
+	}
+	const old, previous, wanted = fsm.MinLevel - 1, fsm.MinLevel, fsm.Level
+	for name, tt := range map[string]struct {
+		world   world
+		refused bool
+	}{
+		"from the previous release":        {running(previous, previous, previous, previous), false},
+		"a repeated run":                   {running(previous, wanted, previous, previous), false},
+		"the last stopped node is started": {running(old, wanted, wanted, old).stopped("c"), false},
+		"from an older release":            {running(old, old, old, old).edit("abc", locksOut), true},
+		"without a reached level":          {running(0, old, old, old), true},
+		"an older member is stopped":       {running(old, previous, previous, old).stopped("c"), true},
+		"an older member is unreachable":   {running(old, previous, previous, old).stopped("c").unreachable("c"), true},
+	} {
+		steps, err := tt.world.plan()
+		text := fmt.Sprint(err)
+		if (len(steps) == 0) != tt.refused || strings.Contains(text, advice) != tt.refused || strings.Contains(text, "allow_lockout") {
+			t.Errorf("%s: got %v and %v", name, steps, err)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mqcluster/mqcluster/alarm"
 	"github.com/mqcluster/mqcluster/api"
 )
 
@@ -14,6 +15,10 @@ const maxClockDifference = 2
 
 // refusals lists the reasons to change nothing.
 func (s *survey) refusals() []string {
+	// This comes first and alone, because the inspection of an older node has other failures, whose remedies would mislead.
+	if err := s.checkUpgradePath(); err != nil {
+		return []string{err.Error()}
+	}
 	if problems := s.unreachedProblems(); len(problems) > 0 {
 		return problems
 	}
@@ -36,6 +41,16 @@ func (s *survey) refusals() []string {
 			strings.Join(withData, ", ")))
 	}
 	return all
+}
+
+// checkUpgradePath returns an error if the package would replace running nodes one at a time, in a cluster that is too old
+// for that. If all running nodes were upgraded together, the plan may start or remove the members that hold the cluster back.
+func (s *survey) checkUpgradePath() error {
+	runsOlder := func(name string) bool { return s.reports[name].Status != nil && s.reports[name].Status.Level < s.level }
+	if cluster := s.cluster(); cluster != nil && slices.ContainsFunc(s.withData(), runsOlder) {
+		return alarm.CheckUpgradePath(cluster)
+	}
+	return nil
 }
 
 // unreachedProblems lets an apply go on without a host only if that is a member which is down, and if no node stops, joins or leaves.

@@ -156,7 +156,7 @@ var layers = []layer{
 	{dir: "migrate", uses: []string{"connector/spec", "internal/atomicfile", "internal/fault", "config", "api", "migrate/mosquitto", "internal/textfile", "fsm", "auth", "tls", "mqtt/topics", "mqtt/tenancy"}},
 	{dir: "cmd/mqcluster/importer", uses: []string{"cmd/mqcluster/cli", "migrate", "migrate/mosquitto", "config", "api", "tls"}},
 	{dir: "cmd/mqcluster/dev", uses: []string{"cmd/mqcluster/cli", "config", "api", "internal/atomicfile", "internal/datadir", "internal/fault", "internal/textfile"}},
-	{dir: "installer", uses: []string{"internal/floating", "node/lockout", "internal/escape", "config", "api", "fsm/backup", "tls", "internal/atomicfile", "internal/datadir", "internal/haproxy", "internal/poll", "internal/textfile", "ops/manifest", "ops/kinds"}},
+	{dir: "installer", uses: []string{"internal/floating", "alarm", "fsm", "node/lockout", "internal/escape", "config", "api", "fsm/backup", "tls", "internal/atomicfile", "internal/datadir", "internal/haproxy", "internal/poll", "internal/textfile", "ops/manifest", "ops/kinds"}},
 	{dir: "cmd/mqcluster/hosts", uses: []string{"cmd/mqcluster/cli", "installer", "api"}},
 	{dir: "cmd/mqcluster/devices", uses: []string{"cmd/mqcluster/cli", "api", "internal/fault", "internal/problems"}},
 	{dir: "cmd/mqcluster/alarms", uses: []string{"alarm/prose", "cmd/mqcluster/cli", "api", "docs", "internal/fault"}},
