@@ -112,18 +112,26 @@ func snapshotEverything(c *harness.Cluster) {
 	}
 }
 
-// TestReleasedData has each released program write three data directories and a backup. One node is
-// killed and two are stopped. This program opens them whole.
 func TestReleasedData(t *testing.T) {
+	t.Parallel()
+	testReleasedData(t, lastRelease)
+}
+
+func TestOlderReleasesData(t *testing.T) { forOlderReleases(t, testReleasedData) }
+
+// forOlderReleases runs a parallel subtest for each release before the last one.
+func forOlderReleases(t *testing.T, test func(t *testing.T, release string)) {
 	t.Parallel()
 	for _, release := range []string{firstRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease} {
 		t.Run(release[:7], func(t *testing.T) {
 			t.Parallel()
-			testReleasedData(t, release)
+			test(t, release)
 		})
 	}
 }
 
+// testReleasedData has a released program write three data directories and a backup. One node is killed and two are
+// stopped. This program opens them whole.
 func testReleasedData(t *testing.T, release string) {
 	// The third release added histories, Raft log segments and the setting backup.ca_key.
 	sinceThird := release != firstRelease && release != secondRelease
@@ -154,7 +162,7 @@ func testReleasedData(t *testing.T, release string) {
 	killed.CLI("verify")
 	restored := v.Restore(path).Nodes[0]
 	overlap := "single"
-	if release == fourthRelease || release == fifthRelease {
+	if sinceThird && release != thirdRelease {
 		overlap = "separate" // A cluster keeps the default of the release that created it.
 	}
 	for _, n := range []*harness.Node{killed, restored} {

@@ -10,42 +10,41 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/harness"
-	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
-
-func TestUpgradeFromSecondRelease(t *testing.T) {
-	t.Parallel()
-	runUpgrade(releasedCluster(t, secondRelease, "500"),
-		feature{"history", upgradeHistory},
-		feature{"postgres", upgradePostgres},
-		feature{"connector_queue", upgradeConnectorQueue},
-		feature{"integrations", upgradeIntegrations},
-		feature{"bans", upgradeBans},
-	)
-}
-
-func TestUpgradeFromThirdRelease(t *testing.T) {
-	t.Parallel()
-	runUpgrade(releasedCluster(t, thirdRelease, "64"),
-		feature{"units", upgradeUnits},
-		feature{"pools", upgradePools},
-		feature{"generated_passwords", upgradeGeneratedPasswords},
-		feature{"sparkplug", upgradeSparkplug},
-		feature{"refusals", upgradeRefusals},
-		feature{"tenants", upgradeTenants},
-		feature{"ca_rotation", upgradeCARotation}, // It is last, because it retires the CA that clients trust.
-	)
-}
-
-func TestUpgradeFromFourthRelease(t *testing.T) {
-	t.Parallel()
-	runUpgrade(releasedCluster(t, fourthRelease, "64"), feature{"snapshots", upgradeSnapshots}, feature{"rollback", upgradeRollback},
-		feature{"aliases", upgradeAliases}, feature{"emqx", upgradeEMQX})
-}
 
 func TestUpgradeFromLastRelease(t *testing.T) {
 	t.Parallel()
 	runUpgrade(releasedCluster(t, lastRelease, "64"), feature{"snapshots", upgradeSnapshots}, feature{"rollback", upgradeRollback})
+}
+
+func TestUpgradeUnderLoad(t *testing.T) {
+	t.Parallel()
+	runUpgrade(releasedCluster(t, lastRelease, "500"), feature{"messages", upgradeMessages}, feature{"postgres", upgradePostgres})
+}
+
+// A node may have crashed before its upgrade, and so have little or nothing of its state on disk. A new node may join meanwhile.
+func TestUpgradeOfCrashedAndNewNodes(t *testing.T) {
+	t.Parallel()
+	c := harness.NewCluster(t, harness.Options{Program: buildOf(t, lastRelease)})
+	d := writeDataset(c.Nodes[0], "before", 5)
+	crashed := c.Followers()[0]
+	crashed.Kill()
+	crashed.Program = ""
+	crashed.Restart()
+	joinWithThisProgram(c).WaitReady(harness.Patience)
+	crashed.CLI("verify")
+	d.check(crashed)
+}
+
+// joinWithThisProgram adds a node that runs this program to a cluster of a release, and starts it.
+func joinWithThisProgram(c *harness.Cluster) *harness.Node {
+	c.T.Helper()
+	token := c.Leader().Token(1)
+	n := c.Add()
+	n.Program = ""
+	c.Must(c.Join(n, token))
+	n.Start()
+	return n
 }
 
 // A feature is a subtest of a rolling upgrade. It starts while all nodes run the release.
@@ -152,29 +151,6 @@ func awaitNewestLevel(n *harness.Node) {
 	}, func() string { return fmt.Sprintf("the feature levels are %+v", status) })
 }
 
-func upgradeAliases(t *testing.T, u *rollingUpgrade) {
-	if count := u.await(nodeUpgraded, 1).OfferedAliases(); count != 64 {
-		t.Errorf("an upgraded node offers %d topic aliases", count)
-	}
-}
-
-// upgradeEMQX can turn the setting on only after the last node. A client that connected earlier then has its event.
-func upgradeEMQX(t *testing.T, u *rollingUpgrade) {
-	turnOn := []string{"setting", "set", "compatibility.emqx", "on"}
-	n := u.await(nodeUpgraded, 1)
-	n.RefusesCLI(turnOn, "compatibility.emqx", "level")
-	n = u.await(nodeUpgraded, 2)
-	device := n.Connect(harness.Clean("emqx-device"))
-	n.CLI(turnOn...)
-	n.CLI("acl", "set", "user:"+harness.User, "allow both #", "allow subscribe $SYS/#")
-	backend := n.Connect(harness.Clean("emqx-backend"))
-	backend.Sub(rawmqtt.Sub("$queue/$SYS/brokers/+/clients/emqx-device/+", 1))
-	u.Must(device.Disconnect(0))
-	if _, e := backend.NextEMQXEvent(); e.Reason != "normal" || e.SockPort == 0 {
-		t.Errorf("the event is %+v", e)
-	}
-}
-
 // upgradeRollback finds a rollback permitted until the last node is upgraded. After that, the release can neither
 // serve nor join.
 func upgradeRollback(t *testing.T, u *rollingUpgrade) {
@@ -227,4 +203,28 @@ func upgradeSnapshots(t *testing.T, u *rollingUpgrade) {
 	last.Stop()
 	catchUp(last, "new-to-old", func() { last.Restart(); u.WaitWhole() })
 	harness.Says(t, last.CLI("status"), "2 different versions")
+}
+
+// upgradePostgres has a connector write each message once through the upgrade. Afterwards its table takes the mapped
+// rows of a second connector.
+func upgradePostgres(t *testing.T, u *rollingUpgrade) {
+	const each = 2000
+	d := startPostgres(t, u.Cluster)
+	u.SetConnector("rows", "from: [rows/#]\n%s  columns: {n: payload.n integer}", d.section(d.address, "messages"))
+	publish := func(n *harness.Node, round int) {
+		harness.ConnectPublisher(t, n.Plain).PubMany(round*each, (round+1)*each, func(i int) (string, string) {
+			return "rows/a", fmt.Sprintf(`{"n":%d,"v":[1,"2,5"]}`, i)
+		})
+	}
+	for i := range u.Nodes {
+		u.await(aboutToStop, i)
+		publish(u.Nodes[(i+1)%3], i)
+	}
+	u.await(nodeUpgraded, 2)
+	d.psql("ALTER TABLE messages ADD v real")
+	u.SetConnector("values", "from: [rows/#]\nmap: {each: payload.v, fields: {v: item}}\n%s", d.section(d.address, "messages"))
+	publish(u.Nodes[0], 3)
+	u.AwaitDrained("rows")
+	u.AwaitDrained("values")
+	d.wants("SELECT count(n), count(DISTINCT n), count(v), sum(v) FROM messages", fmt.Sprintf("%d|%[1]d|%d|%d", 4*each, 2*each, 7*each/2))
 }

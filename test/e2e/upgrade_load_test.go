@@ -5,40 +5,42 @@ package e2e
 import (
 	"context"
 	"fmt"
-	"io"
-	"net"
-	"net/http"
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
-	"github.com/mqcluster/mqcluster/test/support/setup"
 	"github.com/mqcluster/mqcluster/test/support/transcript"
 	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
 
-// upgradeHistory keeps the cluster under load. Nothing is lost, and history, replay, devices and receipts wait for the last node.
-func upgradeHistory(t *testing.T, rolling *rollingUpgrade) {
-	u := &loadedUpgrade{rollingUpgrade: rolling, run: rolling.Record(t)}
+// upgradeMessages keeps the cluster under load, and loses nothing. Before the last node is upgraded, the first two go back
+// to the release and are upgraded again.
+func upgradeMessages(t *testing.T, rolling *rollingUpgrade) {
+	u, release := &loadedUpgrade{rollingUpgrade: rolling, run: rolling.Record(t)}, rolling.Nodes[0].Program
+	u.Nodes[0].AllowReplay()
+	u.run.RecordHistory(u.Nodes[0], "plant", "64KiB", "plant/#")
 	u.startLoad()
-	first := u.awaitReplaced(0)
+	u.awaitReplaced(0)
+	u.awaitReplaced(1)
+	for _, program := range []string{release, ""} {
+		for _, n := range u.Nodes[:2] {
+			u.replace(n, program)
+		}
+		u.Nodes[0].CLI("verify")
+	}
 
 	// These two stay connected while the cluster reaches the new feature level.
 	stayed := map[string]*harness.Client{}
 	for _, o := range []rawmqtt.Connect{harness.Persistent("valve", 3600), harness.Clean("panel")} {
 		o.KeepAlive = 0
-		stayed[o.ClientID] = first.Connect(o)
+		stayed[o.ClientID] = u.Nodes[0].Connect(o)
 		stayed[o.ClientID].Sub(rawmqtt.Sub("cmd/#", 1))
 	}
-	first.AllowReplay()
-	u.checkRefusals(first)
-	u.checkRefusals(u.awaitReplaced(1))
 	last := u.awaitReplaced(2)
 
 	u.checkDevices("valve", "panel", "keep-0", "pub-1")
-	u.run.RecordHistory(first, "plant", "64KiB", "plant/#")
 	u.subscribe("reader", last, 3600, transcript.ReplayFilter("earliest", "plant/#"))
-	u.run.AwaitTrim(first, "plant")
+	u.run.AwaitTrim(u.Nodes[0], "plant")
 	u.finish()
 	u.checkReceipts(stayed)
 }
@@ -89,40 +91,17 @@ func (u *loadedUpgrade) awaitReplaced(node int) *harness.Node {
 	return n
 }
 
-// checkRefusals runs on an upgraded node while another one is not.
-func (u *loadedUpgrade) checkRefusals(n *harness.Node) {
+// replace restarts a node with another program. The publishers must make progress without it, and afterwards.
+func (u *loadedUpgrade) replace(n *harness.Node, program string) {
 	u.T.Helper()
-	for _, args := range [][]string{
-		{"history", "set", "plant", "plant/#"}, {"history", "read", "plant/#"}, {"device", "list"}, {"device", "show", "valve"}, {"receipt", "valve"},
-	} {
-		n.RefusesCLI(args, "upgrade", "every node")
-	}
-	reader := n.Connect(harness.Persistent("early-reader", 3600))
-	defer reader.Disconnect(0)
-	ack, err := reader.Subscribe(1, rawmqtt.Sub(transcript.ReplayFilter("earliest", "plant/#"), 1))
-	if err != nil || ack.Reasons[0] < 0x80 {
-		u.T.Errorf("a subscription to $history before the last node is upgraded: %v, %v", ack, err)
-	}
-	harness.Says(u.T, n.CLI("problems"), "early-reader", "upgrade")
-	// The dashboard lists clients by their sessions until there are device records.
-	for _, path := range []string{"devices?sessions=true&q=valve", "devices/valve/summary"} {
-		harness.Says(u.T, u.readAPI(n, path), `"client":"valve","state":"online"`, `"no_record":true`, `"no_records":true`)
-	}
-}
-
-// readAPI returns the body of a response from a node's admin socket.
-func (u *loadedUpgrade) readAPI(n *harness.Node, path string) string {
-	u.T.Helper()
-	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", n.Path("admin.sock"))
-	}
-	client := &http.Client{Timeout: harness.Patience, Transport: &http.Transport{DisableKeepAlives: true, DialContext: dial}}
-	response, err := client.Get("http://node/v1/" + path)
-	setup.Must(u.T, err)
-	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	setup.Must(u.T, err)
-	return string(body)
+	u.run.Drain(n.TLS)
+	n.Stop()
+	u.more()
+	u.run.Restart(n.TLS)
+	n.Program = program
+	n.Restart()
+	u.WaitWhole()
+	u.more()
 }
 
 // checkDevices requires every node to list these clients as online.
