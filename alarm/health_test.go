@@ -12,7 +12,7 @@ import (
 
 // well is a cluster of three in which everything is well.
 func well() api.Status {
-	s := api.Status{Node: "a", Leader: "a", CommitIndex: 10_000}
+	s := api.Status{Node: "a", Leader: "a", CommitIndex: 10_000, ReachedLevel: 2}
 	for _, name := range []string{"a", "b", "c"} {
 		s.Members = append(s.Members, api.Member{Node: name, Role: api.RoleVoter, Up: true, Ready: true, Lease: 4000, Applied: 9_999, Level: 2, Disk: "ok"})
 	}

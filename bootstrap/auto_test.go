@@ -116,8 +116,8 @@ func TestEchoedProofIsRefused(t *testing.T) {
 	}
 }
 
-// A member of a released version knows no secret. Its certificate is enough to stop a new cluster.
-func TestOlderMemberIsRecognised(t *testing.T) {
+// A member that does not answer the greeting is known by its certificate, which is enough to stop a new cluster.
+func TestSilentMemberIsRecognised(t *testing.T) {
 	address, _ := member(t, http.NotFound)
 	cfg := withSecret(t, mtls.NewSecret())
 	if _, certified, err := (realEnv{cfg: cfg}).hello(t.Context(), address); err == nil || !certified {

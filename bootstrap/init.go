@@ -220,9 +220,6 @@ func initialSettings(restored map[string]string, cas []*mtls.CA) (items []*logpb
 	}
 	put(fsm.SettingBackupCAKey+fsm.DefaultSuffix, "on")
 	put(fsm.SettingBackupHistory+fsm.DefaultSuffix, "on")
-	if restored[fsm.SettingBackupCAKey] == "" {
-		put(fsm.SettingBackupCAKey, "on") // nodes below feature level 20 do not read the default
-	}
 	for key := range restored {
 		if strings.HasPrefix(key, backup.JobSettingPrefix) {
 			put(key, "") // a schedule of the old cluster would only become stale

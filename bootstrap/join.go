@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/mqcluster/mqcluster/cluster"
@@ -129,16 +128,7 @@ func joinWith(cfg config.Config, log *slog.Logger, send func(membership.JoinRequ
 // sendJoin sends a join request over TLS, and trusts only the CA that the token pins.
 func sendJoin(ctx context.Context, address string, token mtls.Token, req membership.JoinRequest) (membership.JoinResponse, error) {
 	c := newDirectClient(address, mtls.JoinClient(token, mesh.ProtoJoin), cluster.Timeout)
-	const url = "http://cluster/v1/join"
-	req.Level = fsm.Level
-	out, err := cluster.Post[membership.JoinResponse](ctx, c, url, req)
-	if err != nil && strings.Contains(err.Error(), `unknown field "level"`) {
-		req.Level = 0 // an older member has refused the request without processing it
-		out, err = cluster.Post[membership.JoinResponse](ctx, c, url, req)
-	}
-	if err != nil && strings.Contains(err.Error(), `unknown field "witness"`) {
-		return out, fault.Errorf(fault.Conflict, "the cluster runs a version without witnesses: upgrade every node first")
-	}
+	out, err := cluster.Post[membership.JoinResponse](ctx, c, "http://cluster/v1/join", req)
 	if err != nil && fault.KindOf(err) == "" {
 		return out, unreachableError{address, err}
 	}

@@ -116,7 +116,7 @@ func inspectRunning(ctx context.Context, dir datadir.Dir, cfg config.Config, inU
 	ctx, cancel := context.WithTimeout(ctx, cluster.Timeout)
 	defer cancel()
 	st, err := api.NewClient(cfg.Admin.Socket).Status(ctx)
-	if err != nil || st.Node != m.Node || st.LastTerm == 0 { // older versions do not report the term
+	if err != nil || st.Node != m.Node || st.LastTerm == 0 {
 		return nil, inUse
 	}
 	s := &Survivor{ClusterID: m.ClusterID, ClusterName: m.ClusterName, Node: m.Node, AppliedIndex: st.AppliedIndex, Running: true}
@@ -247,10 +247,7 @@ func removeOtherMembers(ctx context.Context, cfg config.Config, m datadir.Record
 	if err := proposeEach(ctx, c, []*logpb.Item{{Kind: &logpb.Item_MemberPut{MemberPut: self}}}); err != nil {
 		return err
 	}
-	var items []*logpb.Item
-	if store.Reached() >= fsm.LevelHistory {
-		items = append(items, &logpb.Item{Kind: &logpb.Item_Progress{Progress: &logpb.Progress{Recovered: true}}})
-	}
+	items := []*logpb.Item{{Kind: &logpb.Item_Progress{Progress: &logpb.Progress{Recovered: true}}}}
 	for _, cert := range store.Certs() {
 		if cert.Kind == ca.KindNode && cert.Subject != m.Node && !cert.Revoked {
 			items = append(items, ca.RevokeCommand(cert))
@@ -261,7 +258,7 @@ func removeOtherMembers(ctx context.Context, cfg config.Config, m datadir.Record
 			items = append(items, &logpb.Item{Kind: &logpb.Item_MemberRemove{MemberRemove: &logpb.MemberRemove{Node: other.Node, Store: other.Store}}})
 		}
 	}
-	// The notice comes last, because it needs a feature level that the other members may not have had.
+	// The notice comes last, because the removals may be what lets the cluster reach fsm.MinLevel.
 	return proposeEach(ctx, c, append(items, recoveredCommand(m.Node, time.Now())))
 }
 

@@ -522,7 +522,7 @@ func (r *testRoutes) Forward(_ Sender, msgs []*session.Message, peers []uint64, 
 			// Like the real mesh, wait for the publisher's earlier messages: its own node applies them first.
 			poll.Until(waitTimeout(), 100*time.Microsecond, func() bool { return r.c.applied.Load() >= index })
 			for _, m := range own {
-				n.broker.DeliverRemote(m, RemoteOrder{AsOf: asOf, Index: index, Ordered: true}, new(any))
+				n.broker.DeliverRemote(m, RemoteOrder{AsOf: asOf, Index: index}, new(any))
 			}
 		}
 		switch {

@@ -269,15 +269,15 @@ type RemoteOrder struct {
 	AsOf uint64
 	// Index is the Raft index of the publisher's last entry before the message.
 	Index uint64
-	// Ordered is set if the sending node keeps the publisher's later messages from overtaking this one.
-	Ordered bool
+	// isSet is false for a message that is not ordered against the Raft log: a local one, or one of a shared subscription.
+	isSet bool
 }
 
 // DeliverRemote queues a QoS 0 message from another node for local subscribers, without blocking. It skips a
 // client whose previous connection ended after the message was sent, and so may have received it. slot is a
 // cache for the topic's subscribers, which the caller keeps per topic and must not use concurrently.
 func (b *Broker) DeliverRemote(m *session.Message, sent RemoteOrder, slot *any) {
-	m = b.rebaseExpiry(m)
+	m, sent.isSet = b.rebaseExpiry(m), true
 	b.traceArrival(m)
 	b.tracePayload(m)
 	b.requests.offer(m)
@@ -336,7 +336,7 @@ func (c *client) offerQoS0(mg *mergedSubs, enc *packetCache, sent RemoteOrder) {
 	defer c.mu.Unlock()
 	switch {
 	case c.out.closing || c.out.closed:
-	case sent.Ordered && c.b.lastLogged.hasNewer(enc.m.Publisher, max(sent.AsOf, sent.Index)):
+	case sent.isSet && c.b.lastLogged.hasNewer(enc.m.Publisher, max(sent.AsOf, sent.Index)):
 		// This is checked under the lock, because the later message may be about to be queued.
 		c.countDrop(dropOvertaken, enc.m, 0)
 		c.addToReport(&c.droppedOvertaken, 1)

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/redact"
@@ -21,12 +20,8 @@ const (
 // auditTimeout limits how long a response waits for its audit record to be applied.
 const auditTimeout = 5 * time.Second
 
-// AuditInfo builds the audit information for a command: who requested which operation, and on which node. It
-// returns nil until the cluster has reached the feature level that introduced the audit log.
+// AuditInfo builds the audit information for a command: who requested which operation, and on which node.
 func (c *Cluster) AuditInfo(actor, operation, subject, detail string) *logpb.By {
-	if !c.HasLevel(fsm.LevelIdentity) {
-		return nil
-	}
 	return &logpb.By{
 		Actor: auditText(actor, maxAuditSubject), Node: c.node, Operation: auditText(operation, maxAuditSubject),
 		Subject: auditText(subject, maxAuditSubject), Detail: auditText(detail, maxAuditDetail),
@@ -45,9 +40,7 @@ func (c *Cluster) Audit(ctx context.Context, by *logpb.By, refused error) error 
 	if refused != nil {
 		e := fault.Public(refused)
 		put.Outcome, put.Code, put.Args = AuditOutcome(refused), string(e.Code), e.Args
-		if c.CheckLevel(item) != nil {
-			put.Code, put.Args = "", nil // an older member stores only the sentence
-		} else if _, declared := fault.Definitions[e.Code]; declared {
+		if _, declared := fault.Definitions[e.Code]; declared {
 			put.Outcome = put.Code
 		}
 	}

@@ -95,7 +95,7 @@ func (c *Cluster) Leader() (node string, ok bool) { return c.log.Leader() }
 func (c *Cluster) IsLeader() bool { return c.log.IsLeader() }
 
 // Propose proposes a command to the Raft log and waits up to Timeout until this node has applied it. It
-// refuses a command that needs a feature level which some member lacks.
+// refuses a command that needs a feature level which the cluster has not reached.
 func (c *Cluster) Propose(ctx context.Context, item *logpb.Item) error {
 	_, err := c.ProposeResult(ctx, item)
 	return err
@@ -104,7 +104,7 @@ func (c *Cluster) Propose(ctx context.Context, item *logpb.Item) error {
 // ProposeResult is like Propose, but also returns the result of applying the command. If the state machine
 // refused it, the error is a Conflict with the refusal's code, and the result's Err wraps fsm.ErrRefused.
 func (c *Cluster) ProposeResult(ctx context.Context, item *logpb.Item) (fsm.Result, error) {
-	if err := c.CheckLevel(item); err != nil {
+	if err := c.checkLevel(item); err != nil {
 		return fsm.Result{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
@@ -123,37 +123,25 @@ func (c *Cluster) ProposeResult(ctx context.Context, item *logpb.Item) (fsm.Resu
 
 // Submit is like Propose, but does not wait. It passes the result to done, which must not block.
 func (c *Cluster) Submit(item *logpb.Item, done func(fsm.Result)) {
-	if err := c.CheckLevel(item); err != nil {
+	if err := c.checkLevel(item); err != nil {
 		done(fsm.Result{Err: err})
 		return
 	}
 	c.log.Submit(item, done)
 }
 
-// HasLevel reports whether all members have, at some time, supported a feature level. From then on, commands
-// may carry the fields that this level adds to all of them, such as audit information. It does not block.
-func (c *Cluster) HasLevel(level uint32) bool { return c.state.Reached() >= level }
-
-// CheckLevel returns an error if a member does not support the feature level that the command needs. Such a
-// member would halt on the command, or its state would diverge.
-func (c *Cluster) CheckLevel(item *logpb.Item) error {
-	level, what := fsm.LevelOf(item)
-	if level <= 1 || level == fsm.LevelIdentity && c.HasLevel(level) {
+// checkLevel returns an error if the cluster has not reached the feature level that the command needs.
+func (c *Cluster) checkLevel(item *logpb.Item) error {
+	level := fsm.LevelOf(item)
+	if c.state.Reached() >= level {
 		return nil
 	}
-	members := c.state.Members()
-	if len(members) == 0 {
-		return fault.Errorf(fault.Unavailable, "%s is not possible until this node has loaded the cluster membership: try again", what)
-	}
-	for _, m := range members {
-		if m.Level == 0 {
-			return fault.Errorf(fault.Conflict, "%s requires feature level %d, but node %s has joined and not yet reported its level: start that node, then try again", what, level, m.Node)
-		}
+	for _, m := range c.state.Members() {
 		if m.Level < level {
-			return fault.UpgradeRequired.New(what, level, m.Node, m.Level)
+			return fault.UpgradeRequired.New("this change", level, m.Node, m.Level)
 		}
 	}
-	return nil
+	return fault.Errorf(fault.Unavailable, "no change is possible until this node has loaded the cluster membership: try again")
 }
 
 // Await polls done at the given interval until it returns true. If ctx ends first, it returns ctx's error.

@@ -111,7 +111,7 @@ func TestProposeNamesTheKind(t *testing.T) {
 		{fsm.ErrUnknown, fault.Unavailable, fsm.ErrUnknown.Error()},
 		{fsm.ErrStale, fault.Conflict, fsm.ErrStale.Error()},
 	} {
-		cluster := New("n1", &fakeLog{err: c.err}, &fakeState{}, nil)
+		cluster := New("n1", &fakeLog{err: c.err}, &fakeState{reached: fsm.Level}, nil)
 		r, err := cluster.ProposeResult(t.Context(), &logpb.Item{Kind: &logpb.Item_Progress{}})
 		if fault.KindOf(err) != c.kind || err.Error() != c.text || !errors.Is(r.Err, c.err) ||
 			fault.From(err).Code != fault.From(c.err).Code {
@@ -122,10 +122,7 @@ func TestProposeNamesTheKind(t *testing.T) {
 
 // What some member does not know is refused before it is in the log.
 func TestAllows(t *testing.T) {
-	setting := func(key string) *logpb.Item {
-		return &logpb.Item{Kind: &logpb.Item_SettingPut{SettingPut: &logpb.SettingPut{Key: key, Value: "on"}}}
-	}
-	ban := &logpb.Item{Kind: &logpb.Item_BanPut{}}
+	ban, removal := &logpb.Item{Kind: &logpb.Item_BanPut{}}, &logpb.Item{Kind: &logpb.Item_MemberRemove{}}
 	members := func(level uint32) []*logpb.Member {
 		return []*logpb.Member{{Node: "n1", Level: fsm.Level}, {Node: "n2", Level: level}}
 	}
@@ -136,14 +133,12 @@ func TestAllows(t *testing.T) {
 		kind  fault.Kind
 		says  string
 	}{
-		{"all know it", fakeState{members: members(2)}, setting("queue.qos0"), "", ""},
-		{"an old one", fakeState{members: members(1)}, setting("queue.max_age"), "", ""},
-		{"one does not", fakeState{members: members(1)}, setting("queue.qos0"), fault.Conflict, "node n2 is at level 1: upgrade every node first"},
-		{"one has not said", fakeState{members: members(0)}, ban, fault.Conflict, "node n2 has joined and not yet reported its level"},
-		{"they all knew it once", fakeState{members: members(0), reached: fsm.LevelIdentity}, ban, "", ""},
-		{"nobody is known yet", fakeState{}, ban, fault.Unavailable, "a ban is not possible until"},
+		{"a rolling upgrade", fakeState{members(fsm.MinLevel), fsm.MinLevel}, ban, "", ""},
+		{"an old member", fakeState{members(1), 1}, ban, fault.Conflict, "node n2 is at level 1: upgrade every node first"},
+		{"its removal", fakeState{members(1), 1}, removal, "", ""},
+		{"nobody is known yet", fakeState{}, ban, fault.Unavailable, "no change is possible until"},
 	} {
-		err := New("n1", &fakeLog{}, &c.state, nil).CheckLevel(c.item)
+		err := New("n1", &fakeLog{}, &c.state, nil).Propose(t.Context(), c.item)
 		if fault.KindOf(err) != c.kind || err != nil && !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%s: %v", c.name, err)
 		}

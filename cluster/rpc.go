@@ -270,7 +270,7 @@ func post(ctx context.Context, timeout time.Duration, c *http.Client, url string
 		if json.Unmarshal(data, e) != nil || e.Msg == "" {
 			e = &fault.Error{Msg: "the node returned " + resp.Status}
 		}
-		e.Kind = fault.KindOfStatus(resp.StatusCode) // older nodes send only the sentence
+		e.Kind = fault.KindOfStatus(resp.StatusCode) // The body may not have been an error.
 		return e
 	}
 	return json.Unmarshal(data, out)

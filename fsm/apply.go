@@ -184,7 +184,7 @@ func (a *applier) applyEntry(index uint64, data []byte) error {
 		a.now = e.Stamp
 	}
 	// The wall time offset comes first, so that actions made due by a clock step are recorded with the new one.
-	wallFirst := a.reached >= LevelHistory
+	wallFirst := a.reached >= levelHistory
 	if tick := e.GetTick(); tick != nil && wallFirst {
 		a.recordWallOffset(tick)
 	}

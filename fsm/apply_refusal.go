@@ -33,7 +33,7 @@ func (al *auditLog) auditOutcome(by *logpb.By, err error) *logpb.AuditPut {
 // storesErrorCodes reports whether audit records get a code and arguments instead of a sentence. It goes by the current
 // level, not by the highest one reached: an older node that joins or is downgraded later stores sentences, so from
 // that entry on, all nodes must do so again.
-func (cm *common) storesErrorCodes() bool { return cm.level >= LevelV040 }
+func (cm *common) storesErrorCodes() bool { return cm.level >= levelV040 }
 
 //go:embed released_outcomes.txt
 var releasedOutcomes string

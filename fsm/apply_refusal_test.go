@@ -79,20 +79,20 @@ func rewordErrors(t *testing.T) {
 }
 
 func TestRewordingKeepsTheDigest(t *testing.T) {
-	for name, level := range map[string]uint32{"sentences": LevelLarge, "codes": LevelV040} {
+	for name, level := range map[string]uint32{"sentences": levelV040 - 1, "codes": levelV040} {
 		t.Run(name, func(t *testing.T) {
 			r := refusalTape(t, level)
 			for released, it := range refusalCases() {
 				e, rec := r.refuse(it)
 				want := &logpb.Audit{Outcome: released}
-				if level == LevelV040 {
+				if level == levelV040 {
 					want = &logpb.Audit{Outcome: e.Msg, Code: string(e.Code), Args: e.Args}
 				}
 				if e.Code == "" || rec.Outcome != want.Outcome || rec.Code != want.Code || !maps.Equal(rec.Args, want.Args) {
 					t.Errorf("%#v has the record %v, want %v", e, rec, want)
 				}
 				// The test must not pass merely because the frozen sentence is still stored.
-				if words, _, _ := strings.Cut(released, `"`); level == LevelV040 && len(words) > 10 &&
+				if words, _, _ := strings.Cut(released, `"`); level == levelV040 && len(words) > 10 &&
 					strings.Contains(everything(t, r.store), words) {
 					t.Errorf("the state contains %q", words)
 				}
@@ -104,7 +104,7 @@ func TestRewordingKeepsTheDigest(t *testing.T) {
 			if after := digestOf(t, r.store); !reflect.DeepEqual(after, before) {
 				t.Error("the digest has changed")
 			}
-			if got := r.newestAudit().Outcome; strings.HasPrefix(got, "reworded: ") != (level == LevelV040) {
+			if got := r.newestAudit().Outcome; strings.HasPrefix(got, "reworded: ") != (level == levelV040) {
 				t.Errorf("after the rewording, the outcome reads %q", got)
 			}
 		})
@@ -113,7 +113,7 @@ func TestRewordingKeepsTheDigest(t *testing.T) {
 
 // An older member stores sentences whatever level the cluster has once reached.
 func TestOutcomesFollowTheCurrentLevel(t *testing.T) {
-	r := refusalTape(t, LevelV040)
+	r := refusalTape(t, levelV040)
 	check := func(when, code string) {
 		t.Helper()
 		const released = `there is no record of device "pump"`
@@ -128,12 +128,12 @@ func TestOutcomesFollowTheCurrentLevel(t *testing.T) {
 		}
 	}
 	check("at first", "device_not_found")
-	joins := &logpb.MemberPut{Node: "b", Store: "store-b", Level: LevelLarge}
+	joins := &logpb.MemberPut{Node: "b", Store: "store-b", Level: levelV040 - 1}
 	r.admin("a", &logpb.Item{Kind: &logpb.Item_MemberPut{MemberPut: joins}})
 	check("after an older node has joined", "")
 	r.up("b")
 	check("after its upgrade", "device_not_found")
-	r.level = LevelLarge
+	r.level = levelV040 - 1
 	r.up("b")
 	check("after its downgrade", "")
 	r.admin("a", &logpb.Item{Kind: &logpb.Item_MemberRemove{MemberRemove: &logpb.MemberRemove{Node: "b"}}})

@@ -39,7 +39,7 @@ func auditKey(p session.Pos) []byte {
 
 // storeAuditRecord adds put to the audit log, and deletes the oldest record of a list that is full.
 func (al *auditLog) storeAuditRecord(at session.Pos, put *logpb.AuditPut) {
-	if al.reached < LevelIdentity {
+	if al.reached < levelIdentity {
 		return // An older member stores no audit records, so the states would diverge.
 	}
 	b := cloneBy(put.GetBy())
@@ -68,11 +68,11 @@ func (al *auditLog) storeAuditRecord(at session.Pos, put *logpb.AuditPut) {
 	}
 }
 
-// fullTenantAudit returns the records of tenants from which one must be deleted, or nil. Below LevelV050, their changes
+// fullTenantAudit returns the records of tenants from which one must be deleted, or nil. Below levelV050, their changes
 // and their publishes share one limit.
 func (al *auditLog) fullTenantAudit() *frequentAudit {
 	changes, use := &al.tenantChanges, &al.tenantUse
-	switch shared := al.reached < LevelV050; {
+	switch shared := al.reached < levelV050; {
 	case shared && changes.count+use.count <= al.auditCapacity():
 	case shared && losesFirst(use.longest(), changes.longest()), !shared && use.count > maxAuditRecords:
 		return use

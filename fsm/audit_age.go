@@ -34,7 +34,7 @@ func (l *Limits) parseAuditMaxAge(v string) (string, error) {
 
 // auditCapacity returns the length from which a list loses its oldest record, however young that is.
 func (al *auditLog) auditCapacity() int {
-	if al.limits.AuditMaxAge == 0 || al.level < LevelV040 {
+	if al.limits.AuditMaxAge == 0 || al.level < levelV040 {
 		return maxAuditRecords
 	}
 	return maxAgedAuditRecords
@@ -49,7 +49,7 @@ func (al *auditLog) trimAudit(list *[]auditRef) {
 		}
 		al.batch.del(auditKey(oldest.pos))
 		*list = (*list)[1:]
-		if al.level < LevelV040 {
+		if al.level < levelV040 {
 			return // An older member deletes exactly one.
 		}
 	}

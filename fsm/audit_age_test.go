@@ -53,7 +53,7 @@ func TestAuditAgeWithAnOlderMember(t *testing.T) {
 	r := newTape(t)
 	r.putSetting("audit.max_age", "180d")
 	r.auditChanges(maxAuditRecords + 100)
-	r.level = LevelLarge
+	r.level = levelV040 - 1
 	r.up("b")
 	r.auditChanges(5)
 	r.wantAudit("each record deletes one", maxAuditRecords+100, AuditReach{0, minAuditAge})

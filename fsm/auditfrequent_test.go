@@ -42,7 +42,7 @@ func TestBusyPublisherDisplacesOnlyItsOwnRecords(t *testing.T) {
 }
 
 func TestTenantsPublishesDisplaceNoChanges(t *testing.T) {
-	for level, wantChanges := range map[uint32]int{LevelV040: maxAuditRecords / 4, LevelV050: 3000} {
+	for level, wantChanges := range map[uint32]int{levelV040: maxAuditRecords / 4, levelV050: 3000} {
 		r := newTapeAt(t, level)
 		record := func(tenant string, frequent bool) {
 			put := &logpb.AuditPut{By: &logpb.By{Tenant: tenant, Frequent: frequent}}
@@ -58,7 +58,7 @@ func TestTenantsPublishesDisplaceNoChanges(t *testing.T) {
 		for range 3 {
 			record("runaway", false)
 		}
-		if level == LevelV050 && r.store.AuditReach() == (AuditReach{}) {
+		if level == levelV050 && r.store.AuditReach() == (AuditReach{}) {
 			t.Error("recent changes are displaced without an alarm")
 		}
 	}
@@ -76,18 +76,5 @@ func TestEvictionAmongEqualListsTakesTheOldest(t *testing.T) {
 	}
 	if len(f.lists) != 0 {
 		t.Errorf("%d empty lists are left", len(f.lists))
-	}
-}
-
-func TestSendersWaitForEveryMember(t *testing.T) {
-	frequent := &logpb.By{Frequent: true}
-	for _, item := range []*logpb.Item{
-		{Kind: &logpb.Item_AdminPublish{}, By: frequent},
-		{Kind: &logpb.Item_AdminPublish{AdminPublish: &logpb.AdminPublish{Publisher: "$api/user anna"}}},
-		{Kind: &logpb.Item_AuditPut{AuditPut: &logpb.AuditPut{By: frequent}}},
-	} {
-		if level, _ := LevelOf(item); level != LevelV040 {
-			t.Errorf("%v needs level %d", item, level)
-		}
 	}
 }

@@ -7,16 +7,16 @@ import (
 )
 
 // TestWillOfBridge: a bridge needs no rule to say that its connection is down; below
-// LevelHandover, where some member would not let it, it does not.
+// levelHandover, where some member would not let it, it does not.
 func TestWillOfBridge(t *testing.T) {
 	for _, tt := range []struct {
 		level uint32
 		topic string
 		want  int
 	}{
-		{LevelHandover, "$SYS/broker/connection/edge/state", 1},
-		{LevelHandover, "$SYS/broker/connection/other/state", 0},
-		{LevelHandover - 1, "$SYS/broker/connection/edge/state", 0},
+		{levelHandover, "$SYS/broker/connection/edge/state", 1},
+		{levelHandover, "$SYS/broker/connection/other/state", 0},
+		{levelHandover - 1, "$SYS/broker/connection/edge/state", 0},
 	} {
 		r := newTape(t)
 		r.level = tt.level

@@ -88,7 +88,7 @@ func (ct *certTable) checkReenrolment(code *logpb.Token, u *logpb.User, now time
 
 // checkNameNotReserved returns an error if a device must not enrol under name, although no user has it.
 func (ct *certTable) checkNameNotReserved(t *logpb.Token, name string, now time.Time) error {
-	// From LevelAccess on, certificates have a key hash and removing a user revokes them. So a
+	// From level 13 on, certificates have a key hash and removing a user revokes them. So a
 	// valid one with a hash was issued for a user that is yet to be added.
 	if slices.ContainsFunc(ct.validCerts(name, now), func(c *logpb.Cert) bool { return len(c.KeyHash) > 0 }) {
 		return refused(fault.EnrolNameIssued, name)
@@ -133,7 +133,7 @@ func (ct *certTable) applyEnrol(c *logpb.Enrol) error {
 	if old := ct.objects.users[c.Name]; old != nil {
 		u = proto.CloneOf(old)
 	} else if c.Replace {
-		ct.revokeCerts(ct.validCerts(c.Name, now)) // They belong to a user that was removed before LevelAccess.
+		ct.revokeCerts(ct.validCerts(c.Name, now)) // They belong to a user that was removed before level 13.
 	}
 	u.CheckedAt, u.Tenant = ct.now, t.Tenant
 	u.Origin = &logpb.Origin{Source: auth.FromEnrolment, Roles: []string{t.Enrolment.Group}, Lifetime: t.Enrolment.Lifetime}

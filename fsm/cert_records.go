@@ -12,6 +12,9 @@ import (
 	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
+// CertKindNode is the kind of the certificate with which a node proves its membership.
+const CertKindNode = "node"
+
 // certTable holds the records of the certificates that the cluster has signed or revoked, and enrols devices.
 type certTable struct {
 	*common
@@ -39,7 +42,7 @@ func (ct *certTable) applyCertPut(c *logpb.CertPut) error {
 			return err
 		}
 	}
-	if c.Kind == "node" && !c.Revoked {
+	if c.Kind == CertKindNode && !c.Revoked {
 		ct.dropExpiredCerts(c.NotBefore)
 	}
 	rec := &logpb.Cert{
@@ -170,7 +173,7 @@ func (ct *certTable) isIssuedAfter(c, old *logpb.Cert) bool {
 	return false
 }
 
-// certHasKey compares the hash of c's public key. A record from before LevelAccess has none and never matches.
+// certHasKey compares the hash of c's public key. A record from before level 13 has none and never matches.
 func certHasKey(c *logpb.Cert, hash []byte) bool {
 	return len(hash) > 0 && bytes.Equal(c.KeyHash, hash)
 }

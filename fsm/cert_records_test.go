@@ -11,7 +11,7 @@ import (
 )
 
 // certify records a certificate of s-1 that is valid for a minute. Without a key it is one
-// from before LevelAccess.
+// from before level 13.
 func (r *tape) certify(serial, key, renews string) error {
 	return r.admin("a", &logpb.Item{Kind: &logpb.Item_CertPut{CertPut: &logpb.CertPut{
 		Serial: serial, Subject: "s-1", Kind: "client", NotBefore: r.stamp / 1000, NotAfter: r.stamp/1000 + 60, KeyHash: []byte(key), Renews: renews,

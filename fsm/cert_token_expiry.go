@@ -12,7 +12,7 @@ const expiredRetention = 30 * 24 * time.Hour
 // certificate is issued, which is every few weeks in a fleet of any size. Cluster time and the signer's clock
 // (issuedAt, in Unix seconds) must agree, because a valid certificate without a record could not be revoked.
 func (ct *certTable) dropExpiredCerts(issuedAt int64) {
-	if ct.level < LevelSelfCheck {
+	if ct.level < levelSelfCheck {
 		return
 	}
 	before := min(issuedAt, ct.now/1000) - int64(expiredRetention/time.Second)
@@ -25,7 +25,7 @@ func (ct *certTable) dropExpiredCerts(issuedAt int64) {
 
 // dropExpiredTokens deletes long-expired join tokens and enrolment codes.
 func (tt *tokenTable) dropExpiredTokens() {
-	if tt.level < LevelSelfCheck {
+	if tt.level < levelSelfCheck {
 		return
 	}
 	for _, t := range tt.codes {
@@ -37,7 +37,7 @@ func (tt *tokenTable) dropExpiredTokens() {
 
 // dropExpiredAPITokens deletes long-expired API tokens, or all expired ones if the table is full.
 func (tt *tokenTable) dropExpiredAPITokens() {
-	if tt.level < LevelSelfCheck {
+	if tt.level < levelSelfCheck {
 		return
 	}
 	before := tt.now

@@ -33,7 +33,7 @@ func (r *tape) issue(serial, kind string, at int64, revoked bool) {
 
 func TestExpiredRecordsAreRemoved(t *testing.T) {
 	// Of one record a day that lives a day: today's, yesterday's and 30 days more.
-	for level, want := range map[uint32]int{LevelJoining: 400, LevelSelfCheck: 32} {
+	for level, want := range map[uint32]int{levelSelfCheck - 1: 400, levelSelfCheck: 32} {
 		r := tapeAtLevel(t, level)
 		r.issue("revoked", "client", r.stamp, true)
 		r.admin("a", apiToken("permanent", 0))

@@ -88,7 +88,7 @@ func (ct *certTable) recordPresentedCert(c *logpb.CertPut) {
 
 // revokeUnrecordedCerts revokes the certificates of a name whose records a restore or a recovery has lost.
 func (ct *certTable) revokeUnrecordedCerts(name string) {
-	if ct.reached < LevelV040 || name == allNames {
+	if ct.reached < levelV040 || name == allNames {
 		return
 	}
 	ct.storeRevocation(name, &logpb.NameRevocation{At: toWallTime(ct.wallOffsets, ct.now).Unix()})

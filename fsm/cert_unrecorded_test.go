@@ -98,7 +98,7 @@ func TestPresentedCertificateReservesNoName(t *testing.T) {
 }
 
 func TestNoRevocationOfNamesBelowItsLevel(t *testing.T) {
-	r := newSinkTape(t, LevelV040-1)
+	r := newSinkTape(t, levelV040-1)
 	r.revokeDevice()
 	if got := recordsOf(t, r.store, keyRevocation); len(got) > 0 {
 		t.Errorf("an older member would not store %q", got)

@@ -313,7 +313,7 @@ func splitBackfill(c *logpb.ConnectorPut) (put *logpb.ConnectorPut, since *int64
 func (ct *connectorTable) backfillAfterPut(old *logpb.Connector, since *int64, at session.Pos) *logpb.Backfill {
 	was := old.GetBackfill()
 	switch {
-	case old == nil && since != nil && ct.reached >= LevelHistory:
+	case old == nil && since != nil && ct.reached >= levelHistory:
 		return &logpb.Backfill{Since: *since, Until: uint64(at)}
 	case was != nil && !was.Done && since == nil:
 		was = proto.CloneOf(was)

@@ -100,7 +100,7 @@ func (ct *connectorTable) storeIfBirth(at session.Pos, m *session.Message) {
 		return
 	}
 	prefix, rest, _ := topics.CutSparkplug(m.Topic)
-	if !isBirthTopic(rest) || prefix != "" && (ct.reached < LevelV050 || len(m.Topic) > maxBirthTopicLen) {
+	if !isBirthTopic(rest) || prefix != "" && (ct.reached < levelV050 || len(m.Topic) > maxBirthTopicLen) {
 		return
 	}
 	for name, c := range ct.byName {

@@ -28,10 +28,10 @@ func (ct *connectorTable) attachLedger(name string, rec *logpb.Ledger) {
 	}
 }
 
-// ensureLedger starts the message counters of a connector that has none, from LevelQueues on.
+// ensureLedger starts the message counters of a connector that has none, from levelQueues on.
 func (ct *connectorTable) ensureLedger(name string) {
 	s := ct.sessions[ConnectorClient(name)]
-	if ct.reached < LevelQueues || s.ledger != nil {
+	if ct.reached < levelQueues || s.ledger != nil {
 		return
 	}
 	rec := &logpb.Ledger{From: uint64(session.At(ct.index, ct.posOffset) - 1), Stamp: ct.now}
@@ -209,7 +209,7 @@ type Account struct {
 	Delivered, Waiting, Rejected, Expired, Dropped uint64
 	// Filtered messages are included in Delivered.
 	Filtered uint64
-	// Since is the cluster time at which counting began. It is 0 below LevelQueues, where only Waiting and
+	// Since is the cluster time at which counting began. It is 0 below levelQueues, where only Waiting and
 	// Rejected are known.
 	Since int64
 	// DroppedAt is the cluster time at which a message or byte limit last dropped messages, or 0.

@@ -157,7 +157,7 @@ func TestBridgeQueue(t *testing.T) {
 
 // What waits at an upgrade stays where it is, and is protected until it is delivered.
 func TestBacklogFromBeforeTheLedger(t *testing.T) {
-	r := newSinkTape(t, LevelOrder)
+	r := newSinkTape(t, levelOrder)
 	r.admin("a", sinkOf("k", "a/+"))
 	old := r.send("a/x", 1, "1", "2", "3")
 	if len(dumpKind(t, r.store, keyLedger)) > 0 {

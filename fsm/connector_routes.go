@@ -8,7 +8,7 @@ import (
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
-// From LevelQueues on, a connector's subscriptions are routes, which only select messages. Each message is
+// From levelQueues on, a connector's subscriptions are routes, which only select messages. Each message is
 // queued once, on a private queue filter that no edit of the connector removes. So the backlog survives a
 // change of filters, and its length is exact however many filters overlap.
 
@@ -43,7 +43,7 @@ func (ct *connectorTable) connectorQueueSubs(client string) []*logpb.Subscriptio
 }
 
 // updateRoutes creates a connector's QoS 2 queue filter if it is needed, and stops queueing on its other
-// filters once they hold no messages from before LevelQueues. It does nothing below that level.
+// filters once they hold no messages from before levelQueues. It does nothing below that level.
 func (ct *connectorTable) updateRoutes(s *sess) {
 	if s.ledger == nil {
 		return
@@ -111,7 +111,7 @@ func (ct *connectorTable) selectConnectorQueue(d routeTarget) *filter {
 }
 
 // EditLoses reports whether applying put would drop messages from the connector's queue. That happens only to
-// messages that were queued below LevelQueues, on a filter that put removes. It does not block.
+// messages that were queued below levelQueues, on a filter that put removes. It does not block.
 func (s *Store) EditLoses(put *logpb.ConnectorPut) bool {
 	o := s.visible.Load().session(ConnectorClient(put.Name))
 	return o != nil && slices.ContainsFunc(o.subList(), func(n *sub) bool {

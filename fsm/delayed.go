@@ -221,9 +221,6 @@ func (dq *delayedQueue) isDelayedPermitted(d *logpb.Delayed) bool {
 	return dq.objects.policy.RightsOf(identityOf(d.User, d.Client, bearer)).MayPublishLater(d.Topic) // A disabled user has no permissions.
 }
 
-// CanDelay reports whether all current members support delayed messages. It does not block.
-func (s *Store) CanDelay() bool { return s.visible.Load().level >= LevelV040 }
-
 // EachDelayed calls f for the delayed messages after the one with this due time and position, in that order, until f
 // returns false. It does not block apply.
 func (s *Store) EachDelayed(due int64, pos uint64, f func(*logpb.Delayed) bool) (err error) {

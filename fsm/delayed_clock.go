@@ -39,7 +39,7 @@ func (cm *common) minWallOffset() int64 {
 // nextRelease returns the cluster time at which the first delayed message is due, or 0. None is due while a member is
 // too old to release it too.
 func (dq *delayedQueue) nextRelease() int64 {
-	if len(dq.queue.h) == 0 || dq.level < LevelV040 {
+	if len(dq.queue.h) == 0 || dq.level < levelV040 {
 		return 0
 	}
 	var previous, last wallOffset
@@ -56,7 +56,7 @@ func (dq *delayedQueue) nextRelease() int64 {
 // correctDueTimes is called before the wall time offset of c is recorded. If that replaces a recent and very different one
 // of the same leader, that came from a wrong clock, and so did the due times of the messages that were accepted since.
 func (dq *delayedQueue) correctDueTimes(c *logpb.Tick) {
-	if len(dq.wallOffsets) == 0 || dq.level < LevelV040 {
+	if len(dq.wallOffsets) == 0 || dq.level < levelV040 {
 		return
 	}
 	wrong := dq.wallOffsets[len(dq.wallOffsets)-1]

@@ -189,11 +189,11 @@ func TestDelayedLimits(t *testing.T) {
 func TestDelayedWaitsForOlderMembersAndTakesSteps(t *testing.T) {
 	r := newTape(t)
 	r.apply(r.pack("a", slices.Repeat([]*logpb.Item{delayedPut(0, 1, "x")}, maxReleases+1)...))
-	r.level = LevelLarge
+	r.level = levelV040 - 1
 	r.up("b")
 	equal(t, "with an older member", r.releasedAfter(2000, nil), nil)
-	if due, ok := r.store.Due(); ok && due <= r.stamp || r.store.CanDelay() {
-		t.Error("the leader would add ticks, or nodes would accept more")
+	if due, ok := r.store.Due(); ok && due <= r.stamp {
+		t.Error("the leader would add ticks")
 	}
 	r.level = Level
 	r.up("b")

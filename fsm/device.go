@@ -29,7 +29,7 @@ const (
 const AssignedIDPrefix = auth.AssignedIDPrefix
 
 // HasDeviceRecord reports whether a client ID gets a device record: it must be neither too long nor assigned
-// by the broker. Assigned IDs are recognised by their form, as sessions from before LevelHistory have no flag.
+// by the broker. Assigned IDs are recognised by their form, as sessions from before levelHistory have no flag.
 func HasDeviceRecord(client string) bool {
 	return !auth.IsAssignedID(client) && len(client) <= MaxDeviceID
 }
@@ -225,17 +225,17 @@ func (dt *deviceTable) setUserLastConnect(user string, wallMs int64) {
 }
 
 func (dt *deviceTable) deleteUserLastConnect(user string) {
-	if dt.reached >= LevelHistory {
+	if dt.reached >= levelHistory {
 		dt.batch.del(namedKey(keyUserSeen, user))
 	}
-	if dt.reached >= LevelV060 {
+	if dt.reached >= levelV060 {
 		dt.batch.del(namedKey(keyProfile, user))
 	}
 }
 
 func (dt *deviceTable) applyDeviceForget(c *logpb.DeviceForget) error {
 	user, isUser := strings.CutPrefix(c.Client, UserDevicePrefix)
-	userOnline := isUser && dt.level >= LevelV040 && dt.userConnections[user] > 0
+	userOnline := isUser && dt.level >= levelV040 && dt.userConnections[user] > 0
 	if s := dt.sessions[c.Client]; s != nil && s.rec.Owner != "" || userOnline {
 		return refused(fault.DeviceOnline, c.Client)
 	}
@@ -327,7 +327,7 @@ func (s *Store) DeviceCounts() (online, offline int) {
 }
 
 // UserConnectedAt returns when a user last connected, or the zero time if it has not since the
-// cluster reached LevelHistory. It may block on the disk.
+// cluster reached levelHistory. It may block on the disk.
 func (s *Store) UserConnectedAt(user string) (time.Time, error) {
 	gen := s.acquireGeneration()
 	defer gen.release()
@@ -348,7 +348,7 @@ func (s *Store) IsSuperseded(d Device) bool {
 }
 
 // NeverConnected returns the names of the users that have not connected since the cluster reached
-// LevelHistory, in byte order. Users of an authentication backend are left out, because the cluster
+// levelHistory, in byte order. Users of an authentication backend are left out, because the cluster
 // learns of them only when they log in, and so are people with a role for the dashboard. It may block on the disk.
 func (s *Store) NeverConnected() ([]string, error) {
 	var names []string

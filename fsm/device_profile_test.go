@@ -9,7 +9,7 @@ import (
 )
 
 func TestProfilesAreStoredFromTheirLevel(t *testing.T) {
-	for level, want := range map[uint32][]string{LevelV050: {""}, LevelV060: {"new", "$user/ C", "$user/meter E"}} {
+	for level, want := range map[uint32][]string{levelV050: {""}, levelV060: {"new", "$user/ C", "$user/meter E"}} {
 		r := newSinkTape(t, level).tape
 		for _, name := range []string{"meter", "removed"} {
 			r.mustApply(&logpb.Item{Kind: &logpb.Item_UserPut{UserPut: &logpb.UserPut{Name: name, Create: true}}})

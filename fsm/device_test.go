@@ -181,12 +181,12 @@ func TestClientsWithoutARecord(t *testing.T) {
 }
 
 func TestDevicesBeginAtTheirLevel(t *testing.T) {
-	r := &tape{t: t, stamp: 1_000_000, level: LevelHistory - 1, packs: map[string]uint64{}, inc: map[string]uint64{}}
+	r := &tape{t: t, stamp: 1_000_000, level: levelHistory - 1, packs: map[string]uint64{}, inc: map[string]uint64{}}
 	r.store = r.open(vfs.NewMem())
 	r.up("a")
 	r.admin("a", &logpb.Item{Kind: &logpb.Item_MemberPut{MemberPut: &logpb.MemberPut{Node: "b", Store: "store-b"}}})
 	r.up("b")
-	r.level = LevelHistory
+	r.level = levelHistory
 	r.up("a")
 	for _, name := range []string{"here", "never"} {
 		r.admin("a", &logpb.Item{Kind: &logpb.Item_UserPut{UserPut: &logpb.UserPut{Name: name}}})

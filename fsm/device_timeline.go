@@ -25,7 +25,7 @@ const (
 	// DeviceSessionEnded is omitted for a clean session without subscriptions in the Raft log,
 	// which ends with its DeviceDisconnected.
 	DeviceSessionEnded
-	// DeviceExisting describes a session that was imported, or that began before LevelHistory.
+	// DeviceExisting describes a session that was imported, or that began before levelHistory.
 	DeviceExisting
 	DeviceForgotten
 )
@@ -56,7 +56,7 @@ const (
 
 // hasTimeline reports whether device events are recorded for s. The cluster's internal sessions have none.
 func (dt *deviceTable) hasTimeline(s *sess) bool {
-	return dt.reached >= LevelHistory && !s.isPlaceholder() && s.rec.User != ConnectorUser &&
+	return dt.reached >= levelHistory && !s.isPlaceholder() && s.rec.User != ConnectorUser &&
 		(s.rec.Address != "" || !strings.HasPrefix(s.client, ImportClientPrefix))
 }
 
@@ -102,10 +102,10 @@ func (dt *deviceTable) recordConnect(s *sess, resumed bool, c *logpb.Claim) {
 	e.Resumed = resumed
 	dt.recordSessionEvent(s, DeviceConnected, e)
 	cert, profile := c.Cert, c.Profile
-	if dt.reached < LevelV060 {
+	if dt.reached < levelV060 {
 		profile = nil
 	}
-	if dt.reached < LevelV050 {
+	if dt.reached < levelV050 {
 		cert = nil
 	}
 	// A certificate can expire, so a user whose client ID gets no record then has one of its own.
@@ -201,7 +201,7 @@ func (dt *deviceTable) recordTrim(s *sess, from session.Pos, reason uint32) {
 
 // recordTrimAll records a trim of every queue as one timeline event, however many sessions there are.
 func (dt *deviceTable) recordTrimAll(to session.Pos, reason uint32) {
-	if dt.reached >= LevelHistory {
+	if dt.reached >= levelHistory {
 		dt.appendDeviceEvent(AllClients, DeviceTrimmed, &logpb.DeviceEvent{Reason: reason, To: uint64(to)})
 	}
 }
@@ -219,7 +219,7 @@ func (dt *deviceTable) recordExistingSession(s *sess) {
 	}
 }
 
-// startDeviceTimeline records the sessions that exist when the cluster reaches LevelHistory.
+// startDeviceTimeline records the sessions that exist when the cluster reaches levelHistory.
 func (a *applier) startDeviceTimeline() {
 	for _, client := range sortedKeys(scan(a.state, a.sessions)) {
 		a.devices.recordExistingSession(a.sessions[client])

@@ -142,12 +142,12 @@ func (dt *deviceTable) deviceIDOf(s *sess) (id string, has bool) {
 	if !s.countsForUser {
 		return s.client, dt.tenants.HasDeviceRecord(s.client)
 	}
-	if dt.level < LevelV040 {
+	if dt.level < levelV040 {
 		return "", false
 	}
 	u, _ := dt.objects.policy.User(s.rec.User)
 	watched := slices.ContainsFunc(dt.watched, func(w WatchedRole) bool {
-		return w.Role == AnyRole && dt.level >= LevelV060 || hasRole(u, s.rec.TokenRoles, w.Role)
+		return w.Role == AnyRole && dt.level >= levelV060 || hasRole(u, s.rec.TokenRoles, w.Role)
 	})
 	id = UserDevicePrefix + s.rec.User
 	return id, watched || dt.findDevice(id) != nil

@@ -70,7 +70,7 @@ func TestUserRecordStandsForAssignedIDs(t *testing.T) {
 func TestOlderMemberRecordsNeitherUsersNorTokenRoles(t *testing.T) {
 	r := newTape(t)
 	r.set("alarms.offline_roles", "sensor")
-	r.level = LevelLarge
+	r.level = levelV040 - 1
 	r.up("b")
 	for _, client := range []string{assignedID("A"), "named"} {
 		r.connect("a", &logpb.Claim{Client: client, User: "freezer", TokenRoles: []string{"sensor"}})
@@ -82,7 +82,7 @@ func TestOlderMemberRecordsNeitherUsersNorTokenRoles(t *testing.T) {
 
 // For an older member, * is the name of a role.
 func TestAnyRoleRecordsUsersFromItsLevel(t *testing.T) {
-	for level, want := range map[uint32][]string{LevelV050: nil, LevelV060: {UserDevicePrefix + "freezer"}} {
+	for level, want := range map[uint32][]string{levelV050: nil, levelV060: {UserDevicePrefix + "freezer"}} {
 		r := newTape(t)
 		r.set("alarms.offline_roles", AnyRole)
 		r.level = level

@@ -97,13 +97,13 @@ type releasedFormat struct {
 
 // releasedFormats are those of 0.4.0 (4c379b4), 0.5.0 (66ec7b7) and 0.6.0 (6414ea11).
 var releasedFormats = []releasedFormat{
-	{"v14", 20, LevelV040, "d61585a68b09fc0f1c8871f9d110f7935795bf6a85beb670367a860205685789"},
-	{"v15", 21, LevelV050, "f6b2c66e0fed35944242a5b3410999b7431ddf9d28525dfc0962cf93c0830c85"},
-	{"v16", 22, LevelV060, "a7b0f5cede8bcb526df22bda387bf49dac7d67a84ea08808374980679f3303b5"},
+	{"v14", 20, levelV040, "d61585a68b09fc0f1c8871f9d110f7935795bf6a85beb670367a860205685789"},
+	{"v15", 21, levelV050, "f6b2c66e0fed35944242a5b3410999b7431ddf9d28525dfc0962cf93c0830c85"},
+	{"v16", 22, levelV060, "a7b0f5cede8bcb526df22bda387bf49dac7d67a84ea08808374980679f3303b5"},
 }
 
 // TestReleasedLevelIsFrozen checks that TestGoldenLog replays each released log at its level, and that a command
-// which is not in that log needs a later level. A node of that release would halt at it.
+// which is not in the log of MinRelease needs a later level. A node of that release would halt at it.
 func TestReleasedLevelIsFrozen(t *testing.T) {
 	for _, format := range releasedFormats {
 		t.Run(format.name, func(t *testing.T) { checkFrozen(t, format) })
@@ -122,11 +122,14 @@ func checkFrozen(t *testing.T, format releasedFormat) {
 	if s.ApplyBatch(readLogs(t, log)); s.Reached() != format.level || format.constant != format.level {
 		t.Errorf("the log reaches level %d, and the release's constant is %d; want %d", s.Reached(), format.constant, format.level)
 	}
+	if format.level != MinLevel {
+		return // No node of that release is ever a peer.
+	}
 	released, kinds := commandsIn(t, log), new(logpb.Item).ProtoReflect().Descriptor().Oneofs().ByName("kind").Fields()
 	for i := range kinds.Len() {
 		kind, item := kinds.Get(i), new(logpb.Item)
 		item.ProtoReflect().Set(kind, item.ProtoReflect().NewField(kind))
-		if level, _ := LevelOf(item); released[kind.FullName()] != (level <= format.level) {
+		if level := LevelOf(item); released[kind.FullName()] != (level <= format.level) {
 			t.Errorf("%s needs level %d, but level %d has exactly the commands of %s", kind.Name(), level, format.level, log)
 		}
 	}
@@ -418,7 +421,7 @@ func goldenLog(r *tape) []*raft.Log {
 	r.admin("a", renewItem("session", r.stamp+120_000))
 	ahead := int64(90_000)
 	r.apply(&logpb.Entry{Command: &logpb.Entry_Tick{Tick: &logpb.Tick{Ahead: &ahead, Since: r.stamp - 1000}}})
-	r.admin("a", &logpb.Item{Kind: &logpb.Item_MemberPut{MemberPut: &logpb.MemberPut{Node: "joins", Store: "store-j", Address: "j:1", Level: LevelJoining}}})
+	r.admin("a", &logpb.Item{Kind: &logpb.Item_MemberPut{MemberPut: &logpb.MemberPut{Node: "joins", Store: "store-j", Address: "j:1", Level: levelSelfCheck - 1}}})
 	r.admin("a", &logpb.Item{Kind: &logpb.Item_MemberPlace{MemberPlace: &logpb.MemberPlace{Node: "joins", Store: "store-j", Zone: "gate", Witness: true}}})
 	r.setWillGrace("joins", 60)
 	// Last: a member that has not told its level yet takes that of all back.

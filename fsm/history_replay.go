@@ -36,7 +36,7 @@ func (a *applier) historyReplayCursor(want *logpb.Subscription, old *sub, at ses
 	switch {
 	case old != nil && old.playback != nil:
 		return old.playback
-	case want.Start == nil || a.reached < LevelHistory:
+	case want.Start == nil || a.reached < levelHistory:
 		return nil
 	}
 	return PlaybackRecord(at, replayCursorFromProto(want.Start))

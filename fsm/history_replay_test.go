@@ -34,7 +34,7 @@ func (r *tape) reportPlayback(client string, epoch uint64, at, after session.Pos
 func (r *tape) putSink(name string, since *int64, filter string) Result {
 	r.t.Helper()
 	return r.admin("a", &logpb.Item{Kind: &logpb.Item_ConnectorPut{ConnectorPut: &logpb.ConnectorPut{
-		Name: name, Spec: []byte("{}"), Level: LevelHistory, Since: since, Subscriptions: []*logpb.Subscription{{Filter: filter, Qos: 1, RetainHandling: 2}},
+		Name: name, Spec: []byte("{}"), Level: levelHistory, Since: since, Subscriptions: []*logpb.Subscription{{Filter: filter, Qos: 1, RetainHandling: 2}},
 	}}})
 }
 
@@ -104,7 +104,7 @@ func TestPlaybackCursor(t *testing.T) {
 func TestPlaybackNeedsItsLevel(t *testing.T) {
 	r := newTape(t)
 	_, e := r.connect("a", &logpb.Claim{Client: "c", Expiry: session.Never})
-	r.store.state.reached = LevelApply
+	r.store.state.reached = levelHistory - 1
 	r.reportPlayback("c", e, r.startPlayback("c", e, 10), 20, false)
 	if got := r.store.Session("c").Subscriptions[0]; got.Playback != nil || got.Subscription.Start != nil {
 		t.Errorf("stored %v", got)

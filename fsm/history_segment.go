@@ -36,10 +36,10 @@ type mutableStream struct {
 }
 
 // appendToStream appends a record at a position of the current entry, and enforces the size limits. It copies
-// topic and body. Below LevelHistory, or if there is no such stream, it returns the zero Record.
+// topic and body. Below levelHistory, or if there is no such stream, it returns the zero Record.
 func (ht *historyTable) appendToStream(id StreamID, at session.Pos, topic string, body []byte) Record {
 	s := ht.streams.byID[id]
-	if s == nil || ht.reached < LevelHistory {
+	if s == nil || ht.reached < levelHistory {
 		return Record{}
 	}
 	r := Record{Offset: ht.nextOffset(s, at), Time: max(ht.wallTime(), s.NotBefore), Topic: topic, Body: body}
@@ -354,7 +354,7 @@ func (ht *historyTable) markRestoreGaps(hasFile func(*Segment) bool) {
 
 // appendGapMarkers ends each stream in use with a gap, because an unknown number of later records is lost.
 func (ht *historyTable) appendGapMarkers(why GapReason) {
-	if ht.reached < LevelHistory {
+	if ht.reached < levelHistory {
 		return
 	}
 	for _, s := range ht.streams.list {

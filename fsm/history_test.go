@@ -149,16 +149,12 @@ func TestHistoryWritesNothingUnlessDefined(t *testing.T) {
 }
 
 func TestStreamsStayEmptyBelowTheirLevel(t *testing.T) {
-	r := &tape{t: t, stamp: 1, level: LevelApply, packs: map[string]uint64{}, inc: map[string]uint64{}}
+	r := &tape{t: t, stamp: 1, level: levelHistory - 1, packs: map[string]uint64{}, inc: map[string]uint64{}}
 	r.store = r.open(vfs.NewMem())
 	r.up("a")
 	r.appendRaw(DeviceStream, "c", 1)
 	if keys := historyKeys(t, r.store); len(keys) > 0 {
 		t.Errorf("level %d stores %q", r.level, keys)
-	}
-	adoption := applyItem("o", &logpb.ObjectChange{Kind: KindHistory, Name: "h", Exists: true, Own: true})
-	if level, _ := LevelOf(adoption); level != LevelHistory {
-		t.Errorf("adopting a history needs level %d", level)
 	}
 }
 

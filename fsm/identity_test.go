@@ -223,7 +223,7 @@ func TestAclVersions(t *testing.T) {
 // of the audit nor versions, which it would not keep. From when all know them on, one
 // that joins and has not told its level yet changes nothing.
 func TestLevelIsReached(t *testing.T) {
-	r := &tape{t: t, fs: vfs.NewMem(), stamp: 1_000_000, level: LevelIdentity - 1, packs: map[string]uint64{}, inc: map[string]uint64{}}
+	r := &tape{t: t, fs: vfs.NewMem(), stamp: 1_000_000, level: levelIdentity - 1, packs: map[string]uint64{}, inc: map[string]uint64{}}
 	r.store = r.open(r.fs)
 	r.up("a")
 	r.admin("a", &logpb.Item{Kind: &logpb.Item_MemberPut{MemberPut: &logpb.MemberPut{Node: "b", Store: "store-b"}}})
@@ -235,7 +235,7 @@ func TestLevelIsReached(t *testing.T) {
 			t.Errorf("version %d, %d records, want %d and %d", r.store.state.objects.latestACLVersion(), len(r.store.state.audit.changes), version, records)
 		}
 	}
-	r.level = LevelIdentity
+	r.level = levelIdentity
 	r.up("a")
 	kept(0, 0)
 	if r.store.Reached() != 0 {
@@ -245,7 +245,7 @@ func TestLevelIsReached(t *testing.T) {
 	kept(1, 1)
 	r.admin("a", &logpb.Item{Kind: &logpb.Item_MemberPut{MemberPut: &logpb.MemberPut{Node: "c", Store: "store-c"}}})
 	kept(2, 2)
-	if r.store.Reached() != LevelIdentity {
+	if r.store.Reached() != levelIdentity {
 		t.Errorf("level %d is reached", r.store.Reached())
 	}
 	r.same()

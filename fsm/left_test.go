@@ -18,7 +18,7 @@ func TestClaimTellsWhereTheLastConnectionEnded(t *testing.T) {
 		{"left", Level, func(r *tape, e uint64) { r.leave("b", "c", e) }, func(r *tape) uint64 { return r.index }},
 		{"node down", Level, func(r *tape, _ uint64) { r.down("b") }, func(r *tape) uint64 { return r.index }},
 		{"taken over", Level, func(*tape, uint64) {}, func(r *tape) uint64 { return r.index + 1 }},
-		{"an older member", LevelLeft - 1, func(r *tape, e uint64) { r.leave("b", "c", e) }, func(*tape) uint64 { return 0 }},
+		{"an older member", levelLeft - 1, func(r *tape, e uint64) { r.leave("b", "c", e) }, func(*tape) uint64 { return 0 }},
 	} {
 		for _, restarted := range []bool{false, true} {
 			r := newTape(t)

@@ -148,7 +148,7 @@ func (mt *memberTable) endIncarnation(m *member, aliveUntil uint64) {
 	inc := m.rec.Incarnation
 	m.rec = proto.CloneOf(m.rec)
 	m.rec.Incarnation = 0
-	if mt.reached >= LevelV050 {
+	if mt.reached >= levelV050 {
 		m.rec.AliveUntil = aliveUntil
 	}
 	if mt.worksInSteps() {
@@ -166,7 +166,7 @@ func (mt *memberTable) endIncarnation(m *member, aliveUntil uint64) {
 	}
 }
 
-// disconnectAllOf disconnects all sessions of one run of a node, as an entry below LevelV040 does.
+// disconnectAllOf disconnects all sessions of one run of a node, as an entry below levelV040 does.
 func (a *applier) disconnectAllOf(node string, incarnation uint64) {
 	var lost []string
 	for client, s := range scan(a.state, a.sessions) {

@@ -70,7 +70,7 @@ func (ot *objectTable) latestACLVersion() uint64 {
 }
 
 func (ot *objectTable) recordACLVersion(actor string, changes []*logpb.AclChange) {
-	if len(changes) == 0 || ot.reached < LevelIdentity {
+	if len(changes) == 0 || ot.reached < levelIdentity {
 		return // An older member stores no ACL versions, so the states would diverge.
 	}
 	ot.storeACLVersion(&logpb.AclVersion{Version: ot.latestACLVersion() + 1, Stamp: ot.now, Actor: actor, Changes: changes})

@@ -174,7 +174,7 @@ func (ot *objectTable) checkApplyVersion(c *logpb.Apply) error {
 	return nil
 }
 
-// recordApply increments the version that orders declarative files. It ignores c below LevelV040.
+// recordApply increments the version that orders declarative files. It ignores c below levelV040.
 func (ot *objectTable) recordApply(c *logpb.Apply) {
 	if c.BaseVersion == nil {
 		return

@@ -50,9 +50,6 @@ func TestApplyVersion(t *testing.T) {
 		}
 	}
 	r.same()
-	if level, _ := LevelOf(plannedAgainst(0, "team")); level != LevelV040 {
-		t.Errorf("a conditional apply requires level %d", level)
-	}
 }
 
 func TestApplyRecordIsBounded(t *testing.T) {

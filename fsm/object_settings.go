@@ -64,10 +64,8 @@ func DefaultLimits() Limits { return limitsOf(nil) }
 // SettingKey describes a cluster setting.
 type SettingKey struct {
 	Key, Default string
-	// Level is the feature level that every member needs before the setting can be set.
-	Level uint32
-	parse settingParser
-	Help  string
+	parse        settingParser
+	Help         string
 }
 
 // A settingParser checks a value, writes it to the Limits that it was made for, and returns its
@@ -84,74 +82,74 @@ func SettingKeys() []SettingKey { return settingKeys(new(Limits)) }
 func settingKeys(l *Limits) []SettingKey {
 	const oddVoters = "must be 3 or 5: an even number of voters tolerates no more failures than one voter fewer"
 	return []SettingKey{
-		{"alarms.offline_after", "15m", LevelDashboard, l.parseOfflineAfter,
+		{"alarms.offline_after", "15m", l.parseOfflineAfter,
 			"how long a device of alarms.offline_roles can be offline before it raises an alarm, such as 90s or 2d"},
-		{"alarms.offline_by_user", noOfflineRoles, LevelV050, rolesSetting(&l.OfflineByUser),
+		{"alarms.offline_by_user", noOfflineRoles, rolesSetting(&l.OfflineByUser),
 			"those of the watched roles in which a user counts as one device, because it changes its client ID, or none"},
-		{"alarms.offline_roles", noOfflineRoles, LevelDashboard, rolesSetting(&l.OfflineRoles),
+		{"alarms.offline_roles", noOfflineRoles, rolesSetting(&l.OfflineRoles),
 			"comma-separated roles whose devices raise an alarm when they stay offline, or none; * stands for all users without another watched role"},
-		{"alarms.offline_thresholds", noOfflineRoles, LevelV040, l.parseOfflineThresholds,
+		{"alarms.offline_thresholds", noOfflineRoles, l.parseOfflineThresholds,
 			"further roles whose devices raise an alarm, each after its own time offline, such as valve=5m,meter=26h, or none"},
-		{"audit.max_age", "0", LevelV040, l.parseAuditMaxAge,
+		{"audit.max_age", "0", l.parseAuditMaxAge,
 			"age up to which the audit log keeps changes and logins beyond the newest 10,000: at least 180d, or 0 to keep only those"},
-		{"auth.scram", "off", LevelIdentity, switchSetting(&l.Scram),
+		{"auth.scram", "off", switchSetting(&l.Scram),
 			"whether clients may log in with SCRAM-SHA-256: on or off; when on, a second hash of each password is stored, " +
 				"which is faster to crack than argon2id if the state is stolen"},
-		{SettingBackupCAKey, "off", LevelSelfCheck, switchSetting(new(bool)),
+		{SettingBackupCAKey, "off", switchSetting(new(bool)),
 			"whether scheduled backups include the CA key: on or off; without the key, a restore locks out devices and loses " +
 				"connector secrets; init and restore turn this on"},
-		{SettingBackupHistory, "off", LevelV040, switchSetting(new(bool)),
+		{SettingBackupHistory, "off", switchSetting(new(bool)),
 			"whether backups include the history segments: on or off; without them, a restore loses all but the newest " +
 				"recorded messages; init and restore turn this on"},
-		{"clock.after_outage", "hold", 1, choiceSetting(new(string), errors.New("must be hold or follow"), "hold", "follow"),
+		{"clock.after_outage", "hold", choiceSetting(new(string), errors.New("must be hold or follow"), "hold", "follow"),
 			"whether the time during which all nodes are down counts towards expiry: hold (it does not) or follow (it does)"},
-		{SettingVoters, "5", LevelServing, choiceSetting(new(string), errors.New(oddVoters), "3", "5"),
+		{SettingVoters, "5", choiceSetting(new(string), errors.New(oddVoters), "3", "5"),
 			"maximum number of voters: 3 or 5; additional nodes are non-voting"},
-		{"compatibility.emqx", "off", LevelV050, switchSetting(&l.EMQX),
+		{"compatibility.emqx", "off", switchSetting(&l.EMQX),
 			"whether $queue/FILTER is a shared subscription, and EMQX's connected and disconnected events are published " +
 				"under $SYS/brokers/: on or off"},
-		{"delayed.max_bytes", "256MiB", LevelV040, sizeSetting(&l.DelayedBytes, 1),
+		{"delayed.max_bytes", "256MiB", sizeSetting(&l.DelayedBytes, 1),
 			"maximum bytes of delayed messages that wait; further ones are refused"},
-		{"delayed.max_late", "5m", LevelV040, ageSetting(&l.DelayedMaxLate, true),
+		{"delayed.max_late", "5m", ageSetting(&l.DelayedMaxLate, true),
 			"how long after its due time a delayed message is still published, for example after an outage; 0 means no limit"},
-		{"delayed.max_messages", "100000", LevelV040, countSetting(&l.DelayedMessages, "message count"),
+		{"delayed.max_messages", "100000", countSetting(&l.DelayedMessages, "message count"),
 			"maximum number of delayed messages that wait; further ones are refused"},
-		{"devices.max", "250000", LevelHistory, countSetting(&l.MaxDevices, "number of devices"),
+		{"devices.max", "250000", countSetting(&l.MaxDevices, "number of devices"),
 			"maximum number of device records; devices that connected only once are dropped first"},
-		{"devices.max_age", "30d", LevelHistory, ageSetting(&l.DeviceMaxAge, true),
+		{"devices.max_age", "30d", ageSetting(&l.DeviceMaxAge, true),
 			"age at which device events, and the records of client IDs that connected once without a persistent session, are " +
 				"dropped, such as 90d; 0 means never"},
-		{"devices.max_bytes", "1GiB", LevelHistory, sizeSetting(&l.DeviceMaxBytes, MinHistoryBytes),
+		{"devices.max_bytes", "1GiB", sizeSetting(&l.DeviceMaxBytes, MinHistoryBytes),
 			"maximum bytes of device events on each node; the oldest events are dropped first"},
-		{settingPasswordMaxAge, "0", LevelV040, ageSetting(&l.PasswordMaxAge, true),
+		{settingPasswordMaxAge, "0", ageSetting(&l.PasswordMaxAge, true),
 			"age at which a user with an api-* role must change its password to log in to the dashboard, such as 90d; 0 means never"},
-		{SettingPasswordMinLength, "0", LevelV040, l.parsePasswordMinLength,
+		{SettingPasswordMinLength, "0", l.parsePasswordMinLength,
 			"minimum number of characters in the password of a user with an api-* role; it never applies to devices"},
-		{"presence", presenceOff, LevelConnectors,
+		{"presence", presenceOff,
 			withBooleans(choiceSetting(&l.Presence, errors.New("must be off, on or retained"), presenceOff, presenceOn, presenceRetained)),
 			"whether client connects and disconnects are published to $presence/CLIENT: off, on or retained"},
-		{"queue.max_age", "0", 1, ageSetting(&l.MaxAge, false),
+		{"queue.max_age", "0", ageSetting(&l.MaxAge, false),
 			"age at which queued messages are dropped, such as 7d; 0 means never"},
-		{"queue.max_bytes", "1GiB", 1, sizeSetting(&l.MaxBytes, 1),
+		{"queue.max_bytes", "1GiB", sizeSetting(&l.MaxBytes, 1),
 			"maximum bytes queued for one session; the oldest messages are dropped first"},
-		{"queue.max_messages", "1000000", 1, countSetting(&l.MaxMessages, "message count"),
+		{"queue.max_messages", "1000000", countSetting(&l.MaxMessages, "message count"),
 			"maximum messages queued for one session; the oldest messages are dropped first"},
-		{"queue.qos0", "off", levelQueueQoS0, switchSetting(&l.QueueQoS0),
+		{"queue.qos0", "off", switchSetting(&l.QueueQoS0),
 			"whether QoS 0 messages are queued for offline clients: on or off; when on, they go through the Raft log"},
-		{settingTotalBytes, "32GiB", 1, sizeSetting(&l.TotalBytes, 1),
+		{settingTotalBytes, "32GiB", sizeSetting(&l.TotalBytes, 1),
 			"maximum bytes that a node stores for all sessions; the largest backlog is trimmed first. On small volumes the " +
 				"default is lower: a third of the volume above storage.low"},
-		{"queue.total_messages", "50000000", 1, countSetting(&l.TotalMessages, "message count"),
+		{"queue.total_messages", "50000000", countSetting(&l.TotalMessages, "message count"),
 			"maximum messages that a node stores for all sessions; the largest backlog is trimmed first"},
-		{"retained.max_bytes", "32GiB", 1, sizeSetting(&l.RetainedBytes, 1),
+		{"retained.max_bytes", "32GiB", sizeSetting(&l.RetainedBytes, 1),
 			"maximum bytes of retained messages on a node's disk; beyond this limit, messages for new topics are not retained"},
-		{"sparkplug.aware", "off", LevelV040, switchSetting(&l.SparkplugAware),
+		{"sparkplug.aware", "off", switchSetting(&l.SparkplugAware),
 			"whether Sparkplug birth messages are retained under $sparkplug/certificates/: on or off; off deletes them"},
-		{SettingOverlap, "single", LevelV040,
+		{SettingOverlap, "single",
 			choiceSetting(&l.Overlap, errors.New("must be separate or single"), OverlapSeparate, "single"),
 			"what a client gets if subscriptions with identifiers overlap: separate (one copy for each identifier, which " +
 				"Node-RED needs) or single (one copy with all identifiers); a new cluster's default is separate"},
-		{"sys.scope", "node", LevelV060, choiceSetting(&l.SysScope, errors.New("must be node or cluster"), "node", SysScopeCluster),
+		{"sys.scope", "node", choiceSetting(&l.SysScope, errors.New("must be node or cluster"), "node", SysScopeCluster),
 			"what the $SYS/broker/ topics count: node (the subscriber's node) or cluster (all nodes, like a single Mosquitto)"},
 	}
 }
@@ -347,5 +345,5 @@ func (s *Store) DefaultTopicAliases() int {
 // member is too old to store the states of such copies. It does not block.
 func (s *Store) SeparateCopies() bool {
 	t := s.visible.Load()
-	return t.limits.Overlap == OverlapSeparate && t.level >= LevelV040
+	return t.limits.Overlap == OverlapSeparate && t.level >= levelV040
 }

@@ -2,9 +2,9 @@ package fsm
 
 import "testing"
 
-// A member below LevelV040 would overwrite the QoS 2 state of one copy with that of another.
+// A member below levelV040 would overwrite the QoS 2 state of one copy with that of another.
 func TestSeparateCopiesNeedEveryMember(t *testing.T) {
-	for level, want := range map[uint32]bool{LevelLarge: false, LevelV040: true} {
+	for level, want := range map[uint32]bool{levelV040 - 1: false, levelV040: true} {
 		r := tapeAtLevel(t, level)
 		if r.store.SeparateCopies() {
 			t.Errorf("level %d: an existing cluster sends separate copies", level)

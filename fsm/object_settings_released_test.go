@@ -1,9 +1,12 @@
 package fsm
 
-import "testing"
+import (
+	"testing"
 
-// Scripts set the settings of 4c379b4, which include those of all earlier releases, and those that 66ec7b7 and 6414ea11 added.
-// Any other needs a later level.
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+)
+
+// Scripts set the settings of MinRelease, so their values stay valid. Any other setting needs a later level.
 func TestReleasedSettings(t *testing.T) {
 	released := map[string]string{
 		"auth.scram": "on", "clock.after_outage": "follow", "cluster.voters": "3", "presence": "retained",
@@ -14,25 +17,17 @@ func TestReleasedSettings(t *testing.T) {
 		"alarms.offline_thresholds": "valve=1h", "audit.max_age": "180d", "backup.history": "on",
 		"delayed.max_bytes": "256MiB", "delayed.max_late": "5m", "delayed.max_messages": "100000",
 		"login.password_max_age": "90d", "login.password_min_length": "12", "sparkplug.aware": "on", "subscriptions.overlap": "separate",
+		"alarms.offline_by_user": "sensor,valve", "compatibility.emqx": "on", "sys.scope": "cluster",
 	}
-	checkReleasedSettings(t, LevelV040, released)
-	released["alarms.offline_by_user"], released["compatibility.emqx"] = "sensor,valve", "on"
-	checkReleasedSettings(t, LevelV050, released)
-	released["sys.scope"] = "cluster"
-	checkReleasedSettings(t, LevelV060, released)
-}
-
-// checkReleasedSettings checks that a level has exactly the settings given, and that their values are still valid.
-func checkReleasedSettings(t *testing.T, level uint32, released map[string]string) {
-	t.Helper()
 	for key, value := range released {
 		if err := CheckSetting(key, value); err != nil {
 			t.Error(err)
 		}
 	}
 	for _, k := range SettingKeys() {
-		if _, known := released[k.Key]; known != (k.Level <= level) {
-			t.Errorf("%s needs level %d, but level %d has exactly the released settings", k.Key, k.Level, level)
+		level := LevelOf(&logpb.Item{Kind: &logpb.Item_SettingPut{SettingPut: &logpb.SettingPut{Key: k.Key, Value: k.Default}}})
+		if _, known := released[k.Key]; known != (level <= MinLevel) {
+			t.Errorf("%s needs level %d, but level %d has exactly the released settings", k.Key, level, MinLevel)
 		}
 	}
 }

@@ -110,15 +110,3 @@ func TestDigestVersionsArePinned(t *testing.T) {
 		t.Error(diff)
 	}
 }
-
-func TestConditionsNeedTheirLevel(t *testing.T) {
-	o := Object{KindUser, "o"}
-	for _, item := range []*logpb.Item{
-		conditional(objectPuts(0)[o], o, ""),
-		applyItem("team", &logpb.ObjectChange{Kind: o.Kind, Name: o.Name, Exists: true, Version: "1"}),
-	} {
-		if level, _ := LevelOf(item); level != LevelV040 {
-			t.Errorf("%v needs level %d", item, level)
-		}
-	}
-}

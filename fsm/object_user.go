@@ -41,7 +41,7 @@ func (ot *objectTable) applyUserPut(tenant string, c *logpb.UserPut, r *Result) 
 		ot.noteReplacedPassword(u, c)
 		ot.forgetAllClientLogins(u.Name)
 		u.Hash, u.Scram, u.Passwords, u.Version = *c.Hash, c.Scram, nil, uint64(r.Pos)
-		if ot.level >= LevelV040 { // An older member would keep the field.
+		if ot.level >= levelV040 { // An older member would keep the field.
 			u.PasswordSetAt = 0
 		}
 		if c.Declared {
@@ -201,7 +201,7 @@ func (ot *objectTable) applyUserLearn(tenant string, c *logpb.UserLearn, at sess
 	return nil
 }
 
-// cachedPasswords returns the passwords of a backend's user, which may be nil or from before LevelAccess.
+// cachedPasswords returns the passwords of a backend's user, which may be nil or from before level 13.
 func cachedPasswords(u *logpb.User) []*logpb.Password {
 	if len(u.GetPasswords()) == 0 && u.GetHash() != "" {
 		return []*logpb.Password{{Hash: u.Hash, Id: u.Version, CheckedAt: u.CheckedAt}}

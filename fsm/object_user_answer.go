@@ -5,7 +5,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
 
-// An HTTP backend often gives many clients the same long list of rules. From LevelV060, such an answer is a record of its
+// An HTTP backend often gives many clients the same long list of rules. From levelV060, such an answer is a record of its
 // own, to which users and logins refer by Origin.answer. In memory they also have its roles and rules, which they share.
 
 // storedAnswer is an answer with the number of users and logins that refer to it.
@@ -20,7 +20,7 @@ func grantIn(o *logpb.Origin) auth.Grant { return auth.Grant{Roles: o.Roles, Rul
 func (ot *objectTable) storeWithAnswer(key []byte, rec, old *logpb.User) {
 	defer ot.releaseAnswer(old.GetOrigin().GetAnswer())
 	o, digest := rec.Origin, rec.Origin.GetAnswer()
-	if digest == "" && o.GetSource() == auth.FromHTTP && ot.reached >= LevelV060 {
+	if digest == "" && o.GetSource() == auth.FromHTTP && ot.reached >= levelV060 {
 		digest = new(grantIn(o)).Digest()
 	}
 	if digest == "" {

@@ -29,7 +29,7 @@ func forgetLogins(user string, clients ...string) *logpb.Item {
 	return learnItem(&logpb.UserLearn{Name: user, Forget: clients})
 }
 
-// goldenAnswers has what LevelV060 adds: answers that are stored once, and a session that passes to another user.
+// goldenAnswers has what levelV060 adds: answers that are stored once, and a session that passes to another user.
 func goldenAnswers(r *tape) {
 	for _, user := range []string{"app", "signed;1"} {
 		r.mustApply(addLogin(user, "c1", longAnswer("shared")))
@@ -139,7 +139,7 @@ func TestClaimThatOwnsItsClientID(t *testing.T) {
 }
 
 func TestAnswersOfTheEarlierLevel(t *testing.T) {
-	r := newSinkTape(t, LevelV050)
+	r := newSinkTape(t, levelV050)
 	r.allow("*") // This removes its rules.
 	for _, user := range []string{"app", "forgotten"} {
 		r.mustApply(addLogin(user, "c1", longAnswer("t")))

@@ -12,7 +12,7 @@ import (
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
-// From LevelV050, the answers of an HTTP backend are stored for each client ID; see auth.ClientLogin. Such a record is a
+// From levelV050, the answers of an HTTP backend are stored for each client ID; see auth.ClientLogin. Such a record is a
 // logpb.User that has only the passwords, the origin, the version and the time of the last answer.
 
 func clientLoginKey(user, client string) []byte {
@@ -149,7 +149,7 @@ func (ot *objectTable) updateUserOfClient(tenant string, c *logpb.UserLearn, at 
 	ot.storeUserAndUpdatePolicy(u)
 }
 
-// applyForgetLogins deletes logins that are old or beyond a limit. From LevelV060, the user goes with its last login,
+// applyForgetLogins deletes logins that are old or beyond a limit. From levelV060, the user goes with its last login,
 // unless an operator has changed it or it has a certificate. Otherwise a device that signs a new user name for each
 // connection would leave any number of users behind.
 func (ot *objectTable) applyForgetLogins(c *logpb.UserLearn) error {
@@ -157,7 +157,7 @@ func (ot *objectTable) applyForgetLogins(c *logpb.UserLearn) error {
 	ot.forgetClientLogins(c.Name, c.Forget...)
 	ot.batch.emit(Event{Kind: EventPolicy})
 	u := ot.users[c.Name]
-	if ot.reached < LevelV060 || !hadLogins || len(ot.clientLogins[c.Name]) > 0 || len(ot.certs.clientCerts(c.Name)) > 0 {
+	if ot.reached < levelV060 || !hadLogins || len(ot.clientLogins[c.Name]) > 0 || len(ot.certs.clientCerts(c.Name)) > 0 {
 		return nil
 	}
 	learned := &logpb.User{Name: u.Name, Tenant: u.Tenant, Version: u.Version, Origin: u.Origin, CheckedAt: u.CheckedAt, MovedAt: u.MovedAt}

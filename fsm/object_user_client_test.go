@@ -28,7 +28,7 @@ func (r *tape) learnMeter(client string, c *logpb.UserLearn) Result {
 	return r.admin("a", learnItem(c))
 }
 
-// goldenClientLogins has what LevelV050 adds: clients' logins, a person's own password, and a tenant's removed user.
+// goldenClientLogins has what levelV050 adds: clients' logins, a person's own password, and a tenant's removed user.
 func goldenClientLogins(r *tape) {
 	first := uint64(r.learnMeter("m1", &logpb.UserLearn{Add: "key", Origin: grantOf("m1")}).Pos)
 	for _, client := range []string{"m2", "m3"} {

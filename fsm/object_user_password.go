@@ -29,13 +29,13 @@ func (l *Limits) parsePasswordMinLength(v string) (string, error) {
 
 // lacksPasswordAge reports whether u is a person whose password has no recorded age, and can get one now.
 func (ot *objectTable) lacksPasswordAge(u *logpb.User) bool {
-	return ot.level >= LevelV040 && u.PasswordSetAt == 0 && u.Hash != "" && len(apiRolesOf(u)) > 0
+	return ot.level >= levelV040 && u.PasswordSetAt == 0 && u.Hash != "" && len(apiRolesOf(u)) > 0
 }
 
 // noteReplacedPassword keeps what mqcluster apply needs to leave a person's own password alone, before c replaces the
 // password of u: who chose the new one, and the hash of the one that the file gave.
 func (ot *objectTable) noteReplacedPassword(u *logpb.User, c *logpb.UserPut) {
-	if ot.reached < LevelV050 {
+	if ot.reached < levelV050 {
 		return
 	}
 	isManaged := ot.owners[Object{KindUser, u.Name}] != "" && len(apiRolesOf(u)) > 0
@@ -62,7 +62,7 @@ func (ot *objectTable) startPasswordAges() {
 // false while a member is too old to record the age of a new password.
 func (s *Store) IsPasswordExpired(name string, now time.Time) bool {
 	t := s.visible.Load()
-	if t.limits.PasswordMaxAge == 0 || t.level < LevelV040 {
+	if t.limits.PasswordMaxAge == 0 || t.level < levelV040 {
 		return false
 	}
 	setAt := s.User(name).GetPasswordSetAt()

@@ -22,7 +22,7 @@ func TestPasswordAge(t *testing.T) {
 		}
 		return names
 	}
-	r.level = LevelLarge
+	r.level = levelV040 - 1
 	r.up("b")
 	add("earlier", "api-admin")
 	if r.store.User("earlier").PasswordSetAt != 0 {

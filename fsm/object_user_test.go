@@ -96,7 +96,7 @@ func (r *tape) hear(c *logpb.UserLearn) uint64 {
 	return uint64(res.Pos)
 }
 
-// goldenAccess has what LevelAccess adds.
+// goldenAccess has what level 13 adds.
 func goldenAccess(r *tape) {
 	first, second := r.hear(&logpb.UserLearn{Add: "first"}), r.hear(&logpb.UserLearn{Add: "second", ExpiresAt: 1 << 40})
 	r.hear(&logpb.UserLearn{Drop: first})

@@ -36,7 +36,7 @@ func TestReleasedOutcomes(t *testing.T) {
 	apply := &logpb.Apply{Changes: []*logpb.ObjectChange{{Kind: KindUser, Name: "ann"}}}
 
 	// The level is that of the release b515b8a, and stays when later levels store other outcomes.
-	r := &tape{t: t, stamp: 1_000_000, level: LevelLarge, packs: map[string]uint64{}, inc: map[string]uint64{}}
+	r := &tape{t: t, stamp: 1_000_000, level: levelV040 - 1, packs: map[string]uint64{}, inc: map[string]uint64{}}
 	r.store = r.open(vfs.NewMem())
 	r.up("a")
 	for _, c := range []struct {

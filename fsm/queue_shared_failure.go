@@ -16,7 +16,7 @@ import (
 // If a member's connection ends through its own fault, a message that was its only job in flight has had a failed attempt.
 // If there were several, they are suspects, and are sent one at a time from then on. After its second attempt, a message
 // waits on a placeholder of its own before each further one. It is refused, and waits for an operator, once it has failed
-// often enough on members that complete other jobs. So an outage in which every job fails refuses nothing. Below LevelV060,
+// often enough on members that complete other jobs. So an outage in which every job fails refuses nothing. Below levelV060,
 // the oldest job in flight has the attempt.
 
 // These decide what apply stores, so changing one needs a feature level. Times are in ms of cluster time.
@@ -75,7 +75,7 @@ func (a *applier) nextFailure(s *sess, last *logpb.Failure, confirmed bool) *log
 
 // recordFailures counts the failed attempts that a disconnect record shows. The caller stores s afterwards.
 func (a *applier) recordFailures(s *sess, c *logpb.Release) {
-	if a.reached < LevelV050 {
+	if a.reached < levelV050 {
 		return
 	}
 	if s.rec.LastJob = max(s.rec.LastJob, c.LastJob); !isClientsFault(c) {
@@ -84,7 +84,7 @@ func (a *applier) recordFailures(s *sess, c *logpb.Release) {
 	a.returnSkipped(s, true)
 	oldest, newest := session.Pos(c.UnfinishedJob), session.Pos(c.NewestJob)
 	m, job, found := a.findJob(s, oldest)
-	hasLeft := a.reached >= LevelV060 && disconnectReasonOf(c) == ReasonDisconnect
+	hasLeft := a.reached >= levelV060 && disconnectReasonOf(c) == ReasonDisconnect
 	switch {
 	case hasLeft && (!found || !a.countDisconnect(m, job)):
 	case newest > oldest:
@@ -136,7 +136,7 @@ func cloneFailure(f *logpb.Failure) *logpb.Failure {
 // keepsJobs reports whether the jobs that m had in flight stay in its session. Its unfinished QoS 2 messages do, and are sent
 // first when it returns, so they would overtake an earlier job that went back to a group that keeps the order.
 func (a *applier) keepsJobs(m groupMember) bool {
-	return a.reached >= LevelV060 && a.visible.strategyOf(m.sub.filter.group) != ShareSpread && m.sess.hasUnfinishedQoS2()
+	return a.reached >= levelV060 && a.visible.strategyOf(m.sub.filter.group) != ShareSpread && m.sess.hasUnfinishedQoS2()
 }
 
 // asSuspect returns the record that follows last, which may be nil, after a crash among several jobs.
@@ -196,7 +196,7 @@ func (a *applier) recordFailure(m groupMember, job postedMessage, hasLeft bool) 
 	f := a.nextFailure(s, last, counts && s.rec.LastJob > last.At)
 	f.Unordered = f.Unordered || counts && a.mayBePassed(g, held.list[i], last)
 	f.Pos, s.rec.Failure = uint64(job.pos), f
-	if a.reached >= LevelV060 {
+	if a.reached >= levelV060 {
 		f.AloneUntil = math.MaxInt64
 	} else if f.Attempts < immediateAttempts {
 		return

@@ -8,11 +8,11 @@ import (
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
-// Below LevelV040 a share group has no windows and no strategies. Each message is queued for a random
+// Below levelV040 a share group has no windows and no strategies. Each message is queued for a random
 // member, however much that has waiting. This is still needed for old Raft logs and for clusters with an older
 // member.
 
-// legacyPickMembers is pickMembers below LevelV040.
+// legacyPickMembers is pickMembers below levelV040.
 func (a *applier) legacyPickMembers(shared [][]*group, p session.Pos, m *session.Message, filters []*filter) ([]Pick, []*filter) {
 	var picks []Pick
 	for _, groups := range shared {
@@ -35,7 +35,7 @@ func (a *applier) legacyPickMembers(shared [][]*group, p session.Pos, m *session
 	return picks, filters
 }
 
-// legacyReassign is redistributeShared below LevelHandover. It moves the whole backlog of n at once, to online
+// legacyReassign is redistributeShared below levelHandover. It moves the whole backlog of n at once, to online
 // members or, if ended, to any. A QoS 2 message whose delivery has begun stays [MQTT-4.8.2-5]. The others get
 // new positions, because the receiver's cursor may be past the old ones.
 func (a *applier) legacyReassign(s *sess, n *sub, ended bool) {
@@ -88,7 +88,7 @@ func (a *applier) legacyReassignOne(s *sess, n *sub, w postedMessage, ended bool
 // still being reassigned.
 func (a *applier) legacySelectQueue(g *group, to groupMember, p session.Pos) (_ *filter, deferred bool) {
 	connected := to.sess.owner.Load() != nil
-	if a.level < LevelHandover || connected && len(a.pendingGroups) == 0 {
+	if a.level < levelHandover || connected && len(a.pendingGroups) == 0 {
 		return to.sub.filter, false
 	}
 	if k := g.mainPlaceholder(); k != nil {

@@ -127,7 +127,7 @@ func (a *applier) moveToPlaceholder(s *sess, n *sub) {
 		return
 	}
 	rec := &logpb.Session{Client: placeholderOf(n.filter), Incarnation: uint64(from), Failure: s.rec.Failure}
-	if a.reached >= LevelV050 {
+	if a.reached >= levelV050 {
 		rec.Horizon = a.precedingPos() // See takeOverInOrder.
 	}
 	for p := range s.outbound {

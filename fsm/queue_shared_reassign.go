@@ -22,7 +22,7 @@ func (a *applier) redistributeShared(s *sess, subs []*sub, ended bool) {
 			for l := g.memberList(); len(l) > 0; l = g.memberList() {
 				a.endSession(l[0].sess)
 			}
-		case a.level < LevelHandover:
+		case a.level < levelHandover:
 			a.legacyReassign(s, n, ended)
 		default:
 			if ended && !s.isPlaceholder() && (!a.hasWindow(n) || a.holdsReassignable(groupMember{s, n})) {
@@ -88,7 +88,7 @@ func (st *state) resetGroups() {
 
 // nextReassign returns the cluster time at which a share group is next scheduled, or 0 if none is.
 func (st *state) nextReassign() (due int64) {
-	if st.level < LevelHandover {
+	if st.level < levelHandover {
 		return 0
 	}
 	for _, at := range st.pendingGroups {
@@ -106,7 +106,7 @@ func (a *applier) reassignScheduled() {
 		min(maxReassignMessages+a.deferred.messages, maxBulkMessages), min(maxReassignBytes+a.deferred.bytes, maxBulkBytes),
 	}
 	a.deferred = reassignBudget{}
-	if len(a.pendingGroups) == 0 || a.level < LevelHandover {
+	if len(a.pendingGroups) == 0 || a.level < levelHandover {
 		return
 	}
 	if a.hasShareWindows() {

@@ -33,7 +33,7 @@ type ShareMember struct {
 	Node         string // of its connection, empty if it has none
 	QoS          byte
 	// Held is the number of messages that it was given and has not acknowledged. Window is the most that it is sent,
-	// or 0 if there is no such limit: at QoS 0, and below LevelV040, where members hold the whole backlog.
+	// or 0 if there is no such limit: at QoS 0, and below levelV040, where members hold the whole backlog.
 	Held, Window int
 	Skipped      int   // how many of Held it has skipped
 	Oldest       int64 // as in ShareGroup, of those that it holds

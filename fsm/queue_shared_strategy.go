@@ -28,9 +28,9 @@ const (
 // so that a slow member does not delay the others. The number and the hashes are part of the Raft log's format.
 const sharePartitions = 256
 
-// strategyOf returns the strategy of g. Below LevelV040, that is always ShareSpread.
+// strategyOf returns the strategy of g. Below levelV040, that is always ShareSpread.
 func (t *visibleState) strategyOf(g *group) ShareStrategy {
-	if len(t.shareStrategies) == 0 || t.level < LevelV040 {
+	if len(t.shareStrategies) == 0 || t.level < levelV040 {
 		return ShareSpread
 	}
 	name, _, _ := topics.SplitShared(g.text)
@@ -106,7 +106,7 @@ func partitionOwner(s ShareStrategy, members []groupMember, partition int, level
 		case s != ShareFirst:
 			// With rendezvous hashing, a member that comes or goes changes the owner of no partition but its own.
 			rank = mixBits(xxhash.Sum64String(m.sess.client)^mixBits(uint64(partition))) >> 1
-		case level >= LevelV050:
+		case level >= levelV050:
 			rank = math.MaxInt64 - o.epoch // the same for all filters of the group
 		default:
 			rank = math.MaxInt64 - max(o.epoch, uint64(m.sub.since))

@@ -25,7 +25,7 @@ type crew struct {
 // to node a. The cluster is at the last level without windows.
 func newCrew(t testing.TB, qos uint32, members ...string) *crew {
 	c := &crew{tape: newTape(t), epochs: map[string]uint64{}}
-	c.level = LevelLarge
+	c.level = levelV040 - 1
 	c.up("b")
 	c.begin(qos, members...)
 	return c

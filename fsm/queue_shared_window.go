@@ -10,7 +10,7 @@ import (
 )
 
 // hasShareWindows reports whether share groups limit each member to its window, and keep the rest in their queues.
-func (cm *common) hasShareWindows() bool { return cm.level >= LevelV040 }
+func (cm *common) hasShareWindows() bool { return cm.level >= levelV040 }
 
 // defaultWindow is the window of a connection that has not stated one. It is the default of limits.max_inflight.
 const defaultWindow = 1024
@@ -129,7 +129,7 @@ func (a *applier) applyMemberProgress(s *sess, p *logpb.SessionProgress) {
 			a.suspendMember(s, n)
 		}
 	}
-	if a.reached >= LevelV050 && p.Window != 0 && (p.Prefetch != s.rec.Prefetch || p.LastJob > s.rec.LastJob) {
+	if a.reached >= levelV050 && p.Window != 0 && (p.Prefetch != s.rec.Prefetch || p.LastJob > s.rec.LastJob) {
 		s.rec.Prefetch, s.rec.LastJob = p.Prefetch, max(s.rec.LastJob, p.LastJob)
 		a.putSession(s)
 	}

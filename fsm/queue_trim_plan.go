@@ -170,7 +170,7 @@ func (p *trimPlanner) planSessionLimits(found []sessionBacklog) ([]*logpb.Trim, 
 		}
 		all := o.s.subsForTrim()
 		o.subs = all
-		if p.v.visible.level >= LevelV040 && !o.s.isGroupQueue() {
+		if p.v.visible.level >= levelV040 && !o.s.isGroupQueue() {
 			// A member's window limits its shared messages. Their totals would also count those that it has
 			// acknowledged out of order, and so drop a slow job that enough others have passed.
 			o.subs = slices.DeleteFunc(slices.Clone(o.subs), (*sub).isShared)

@@ -133,7 +133,7 @@ const maxIdleFilterBytes = 1024
 // connection's, as if it had been offline. The subscriptions of a clean session are lost with it, so the device record
 // keeps their filters, by which a query finds the messages that the device missed while it slept.
 func (rr *receiptRecorder) omitIdleConnection(s *sess, e *logpb.ReceiptEvent) bool {
-	if rr.level < LevelV040 || s.rec.Receipts.GetTrimmedTo() != 0 {
+	if rr.level < levelV040 || s.rec.Receipts.GetTrimmedTo() != 0 {
 		return false
 	}
 	var filters []string

@@ -50,14 +50,14 @@ func applyRefusalLog(t *testing.T) *refusalLog {
 	// The first name shows escaping, formatting and redaction. The second is cut by each precision, and by the
 	// limit of an outcome.
 	names := []string{`泵 "a\b" 100%d%s|{x} mqtt://u:pw@h` + "\u200b", strings.Repeat("长n", 300)}
-	// Only a connector from before LevelQueues has no counts, so the log begins below that level.
-	l.startNode(fsm.LevelOrder)
+	// Only a connector from before levelQueues has no counts, so the log begins below that level.
+	l.startNode(14)
 	for _, name := range names {
 		version := l.accept(&logpb.ConnectorPut{Name: name})
 		l.refuse("connector_uncounted", &logpb.ConnectorNote{Name: name, Version: version, Settlement: &logpb.Settlement{}})
 		l.accept(&logpb.ConnectorRemove{Name: name})
 	}
-	l.startNode(fsm.LevelLarge)
+	l.startNode(19)
 	l.refuseBans(names)
 	for _, name := range names {
 		l.refuseMissing(name)

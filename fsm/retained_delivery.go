@@ -27,7 +27,7 @@ const maxRetainedLookups = 16
 // until the next entry (see needsSplit). Topics that begin with $ are left out, because the broker has retained $SYS
 // messages of its own, and presence messages are cleared without noteRetained.
 func (a *applier) hasNoRetained(filter string) bool {
-	if a.reached < LevelV060 || strings.HasPrefix(filter, "$") || strings.ContainsAny(filter, "+#") {
+	if a.reached < levelV060 || strings.HasPrefix(filter, "$") || strings.ContainsAny(filter, "+#") {
 		return false
 	}
 	if a.retainedTopics != nil && !a.retainedTopics.mayContain(filter) {

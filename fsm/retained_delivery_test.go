@@ -114,7 +114,7 @@ func TestReplayOnlyWhereOwed(t *testing.T) {
 // The result must not depend on whether the earlier writes are in Pebble, or still in the batch, nor on
 // the Bloom filter.
 func TestSubscribeWithoutRetainedStoresNoProgress(t *testing.T) {
-	for _, level := range []uint32{LevelV050, LevelV060} {
+	for _, level := range []uint32{levelV050, levelV060} {
 		r := newTapeAt(t, level)
 		_, e := r.connect("a", &logpb.Claim{Client: "c", Expiry: session.Never})
 		r.retain("a", "c", e, "kept", "m")
@@ -126,7 +126,7 @@ func TestSubscribeWithoutRetainedStoresNoProgress(t *testing.T) {
 		filters := []string{"none", "cleared", "kept", "new", "none/+", "$SYS/none"}
 		filters = append(append(filters, slices.Repeat([]string{"kept"}, maxRetainedLookups-len(filters))...), "late")
 		got, want := r.subscribe("a", "c", e, 1, filters...).NoRetained, uint16(0)
-		if level >= LevelV060 {
+		if level >= levelV060 {
 			want = 0b11
 		}
 		for i, f := range filters {

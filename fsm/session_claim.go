@@ -62,16 +62,16 @@ func (a *applier) applyClaim(from owner, c *logpb.Claim, r *Result) {
 	}
 	rec.Expiry = c.Expiry
 	rec.ExpiresAt, rec.WillAt, rec.WillAfter, rec.Arrival, rec.Prefetch = 0, 0, 0, 0, 0
-	rec.Will, rec.NewClient = c.Will, c.Will != nil && previous == nil && a.reached >= LevelV050
+	rec.Will, rec.NewClient = c.Will, c.Will != nil && previous == nil && a.reached >= levelV050
 	rec.Protocol, rec.Address = c.Protocol, c.Address
 	rec.Since = a.now
 	if a.hasShareWindows() {
 		s.setWindow(c.Window)
 	}
-	if a.level >= LevelV040 {
+	if a.level >= levelV040 {
 		rec.TokenRoles = c.TokenRoles
 	}
-	if a.reached >= LevelV050 {
+	if a.reached >= levelV050 {
 		rec.Port = c.Port
 	}
 	from.epoch, from.address = rec.Epoch, rec.Address
@@ -99,10 +99,10 @@ func (a *applier) newSession(rec *logpb.Session) *sess {
 	return s
 }
 
-// isOtherUsersSession reports whether s belongs to a different user. From LevelHandover on, a session without
+// isOtherUsersSession reports whether s belongs to a different user. From levelHandover on, a session without
 // a user belongs to nobody, because any anonymous client could have claimed it anyway.
 func (a *applier) isOtherUsersSession(s *sess, user string) bool {
-	if s.rec.User == "" && a.level >= LevelHandover {
+	if s.rec.User == "" && a.level >= levelHandover {
 		return false
 	}
 	return s.rec.User != user

@@ -67,13 +67,13 @@ func (a *applier) setOffline(s *sess, d disconnectOptions) {
 	if rec.Prefetch = 0; !d.fireWill {
 		rec.Will = nil
 	}
-	if rec.Will != nil && (d.grace > 0 || d.aliveUntil != 0) && a.reached >= LevelV050 {
+	if rec.Will != nil && (d.grace > 0 || d.aliveUntil != 0) && a.reached >= levelV050 {
 		rec.WillAfter = cmp.Or(d.aliveUntil, a.index)
 	}
-	if rec.WillAfter == 0 || a.reached < LevelV060 {
+	if rec.WillAfter == 0 || a.reached < levelV060 {
 		rec.NewClient, rec.Arrival = false, 0
 	}
-	if a.indexWill(s); a.reached >= LevelV060 {
+	if a.indexWill(s); a.reached >= levelV060 {
 		a.matchDelayedWill(s)
 	}
 	expiry := max(rec.Expiry, d.grace)
@@ -163,7 +163,7 @@ func (a *applier) applySessionEnd(c *logpb.SessionEnd, r *Result) {
 // recordDisconnectIndex stores the Raft index at which the connection of s ended. A QoS 0 message that another
 // node forwarded before it applied that index may have reached this connection already.
 func (a *applier) recordDisconnectIndex(s *sess) {
-	if a.level >= LevelLeft {
+	if a.level >= levelLeft {
 		s.rec.Left = a.index
 	}
 }

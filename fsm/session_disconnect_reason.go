@@ -105,7 +105,7 @@ func DisconnectReasons() []DisconnectReason {
 	return all
 }
 
-// disconnectReasonOf returns the reason in a disconnect record. Below LevelHistory a record has none, but a
+// disconnectReasonOf returns the reason in a disconnect record. Below levelHistory a record has none, but a
 // withdrawn will implies a DISCONNECT.
 func disconnectReasonOf(c *logpb.Release) DisconnectReason {
 	if c.Reason == 0 && !c.Will {

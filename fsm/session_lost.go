@@ -7,7 +7,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
 
-// A connection is lost if the incarnation of its node has ended. From LevelV040 on, one entry records only a
+// A connection is lost if the incarnation of its node has ended. From levelV040 on, one entry records only a
 // limited number of such disconnects, and the leader adds Ticks for the rest. Until its turn, a session's record still
 // names the connection, but sess.owner is nil: its commands are refused, and nothing is routed to it.
 
@@ -21,7 +21,7 @@ const (
 )
 
 // worksInSteps reports whether all members limit the disconnects and timers of one entry.
-func (cm *common) worksInSteps() bool { return cm.level >= LevelV040 }
+func (cm *common) worksInSteps() bool { return cm.level >= levelV040 }
 
 // isLost reports whether the connection of s is lost, and its disconnect is not recorded yet.
 func (s *sess) isLost() bool { return s.rec.Owner != "" && s.owner.Load() == nil }
@@ -121,7 +121,7 @@ func (a *applier) catchUpSession(it *logpb.Item) {
 	case *logpb.Item_DeviceForget:
 		s = a.sessions[k.DeviceForget.Client]
 	}
-	if s == nil || a.reached < LevelV040 {
+	if s == nil || a.reached < levelV040 {
 		return
 	}
 	if s.isLost() {

@@ -153,7 +153,7 @@ func TestLostShareMembersGoFirstAndGetNothing(t *testing.T) {
 func TestOlderMemberEndsTheSteps(t *testing.T) {
 	r := newLostFleet(t, "b", 5, 0)
 	r.down("b")
-	r.admin("a", &logpb.Item{Kind: &logpb.Item_MemberPut{MemberPut: &logpb.MemberPut{Node: "c", Store: "c", Level: LevelLarge}}})
+	r.admin("a", &logpb.Item{Kind: &logpb.Item_MemberPut{MemberPut: &logpb.MemberPut{Node: "c", Store: "c", Level: levelV040 - 1}}})
 	equal(t, "wills when it joins", r.takeTopics(), []string{"d2", "d3", "d4"})
 	for i := range 5 {
 		r.connect("a", &logpb.Claim{Client: fmt.Sprint("d", i), Expiry: 100})
@@ -309,7 +309,7 @@ func TestStepsEndLikeOneEntry(t *testing.T) {
 			}
 			return lines
 		}
-		if steps, single := outcome(Level), outcome(LevelLarge); !slices.Equal(steps, single) {
+		if steps, single := outcome(Level), outcome(levelV040-1); !slices.Equal(steps, single) {
 			rt.Fatalf("in steps:\n%q\nin one entry:\n%q", steps, single)
 		}
 	})

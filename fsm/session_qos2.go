@@ -11,7 +11,7 @@ import (
 // inboundQoS2 maps the packet IDs of a client's QoS 2 messages that await PUBREL to the messages' fingerprints.
 type inboundQoS2 map[uint16]uint64
 
-// noFingerprint marks a QoS 2 message received below LevelHandover. Its packet ID alone identifies it.
+// noFingerprint marks a QoS 2 message received below levelHandover. Its packet ID alone identifies it.
 const noFingerprint = 0
 
 // fingerprintOf hashes a QoS 2 message, to distinguish it from others with the same packet ID. The result is
@@ -31,7 +31,7 @@ func fingerprintOf(topic string, payload []byte) uint64 {
 // duplicate must also have the same topic and payload. DUP is ignored, because some clients do not set it.
 func (a *applier) recordInboundQoS2(s *sess, id uint16, topic string, payload []byte) (first bool) {
 	fingerprint, value := uint64(noFingerprint), []byte(nil)
-	if a.level >= LevelHandover {
+	if a.level >= levelHandover {
 		fingerprint = fingerprintOf(topic, payload)
 		value = uint64Value(fingerprint)
 	}

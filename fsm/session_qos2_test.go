@@ -70,7 +70,7 @@ func TestPacketIDUsedAnew(t *testing.T) {
 // What was received before the cluster was upgraded is known by its packet id alone.
 func TestPacketIDFromBeforeTheUpgrade(t *testing.T) {
 	old := newTape(t)
-	old.level = LevelHandover - 1
+	old.level = levelHandover - 1
 	old.up("a")
 	old.up("b")
 	r := newReceiver(old)
@@ -78,7 +78,7 @@ func TestPacketIDFromBeforeTheUpgrade(t *testing.T) {
 	if r.send(5, "t", "B") {
 		t.Error("an old log has another outcome")
 	}
-	old.level = LevelHandover
+	old.level = levelHandover
 	old.up("a")
 	old.up("b")
 	r.again()

@@ -34,7 +34,7 @@ type sess struct {
 	device      *logpb.Device // the client's device record, or nil if that is not known
 	asArrival   *willEntry    // its entry in state.arrivals, or nil
 	asDelayed   *willEntry    // its entry in state.delayedWills, or nil
-	// ledger is shared by the two sessions of a connector; nil for clients, and below LevelQueues.
+	// ledger is shared by the two sessions of a connector; nil for clients, and below levelQueues.
 	ledger *ledger
 	// pickedAt is the position of the last message that a share group queued for the session when it was published.
 	pickedAt session.Pos

@@ -7,7 +7,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
 
-// Below LevelHandover, a claim does not wait for the previous connection's disconnect record. That connection
+// Below levelHandover, a claim does not wait for the previous connection's disconnect record. That connection
 // may have ended cleanly, and then its will must not fire [MQTT-3.14.4-3]. So a takeover parks the will (a
 // logpb.Former) until the record arrives, the connection's node goes down, or parkedWillTimeout passes. This
 // is still needed for old Raft logs and for clusters with an older member.
@@ -28,7 +28,7 @@ type parkedWillKey struct {
 // fireOrParkWill fires the will of a connection that was taken over. At feature levels at which the claim has
 // not asked that connection's node how it ended, it stores the will until the node reports that.
 func (a *applier) fireOrParkWill(s *sess) {
-	if a.level < levelParkedWills || a.level >= LevelHandover || len(a.parkedWills) >= maxParkedWills {
+	if a.level < levelParkedWills || a.level >= levelHandover || len(a.parkedWills) >= maxParkedWills {
 		a.fireWill(s)
 		return
 	}
@@ -92,7 +92,7 @@ func (st *state) parkedWillsOf(node string, incarnation uint64) []parkedWillKey 
 // endPreviousConn ends the connection that holds s, with the disconnect record in the claim or else by a
 // takeover, and moves r.Pos after the effects of that. It returns nil if the session ended too.
 func (a *applier) endPreviousConn(s *sess, c *logpb.Claim, r *Result) *sess {
-	if a.level < LevelHandover {
+	if a.level < levelHandover {
 		a.takeOver(s, c.CleanStart)
 		return s
 	}

@@ -24,20 +24,20 @@ func TestWillOfTheOvertaken(t *testing.T) {
 		do    func(r *tape, e uint64)
 		want  int
 	}{
-		{"nobody tells yet", LevelHandover - 1, 0, func(r *tape, _ uint64) { tick(r, parkedWillTimeout-1) }, 0},
-		{"nobody tells in time", LevelHandover - 1, 0, func(r *tape, _ uint64) { tick(r, parkedWillTimeout) }, 1},
-		{"it was left before", LevelHandover - 1, 0, func(r *tape, e uint64) { late(r, e, false, 0) }, 0},
-		{"it was lost", LevelHandover - 1, 0, func(r *tape, e uint64) { late(r, e, true, 0) }, 1},
-		{"it was sent away and is back", LevelHandover - 1, 0, func(r *tape, e uint64) { late(r, e, true, 30) }, 0},
-		{"it was sent away and has begun anew", LevelHandover - 1, 10, func(r *tape, e uint64) { late(r, e, true, 30) }, 1},
-		{"told too late", LevelHandover - 1, 0, func(r *tape, e uint64) { tick(r, parkedWillTimeout); late(r, e, true, 0); late(r, e, false, 0) }, 1},
-		{"told twice", LevelHandover - 1, 0, func(r *tape, e uint64) { late(r, e, true, 0); late(r, e, true, 0) }, 1},
-		{"told of another connection", LevelHandover - 1, 0, func(r *tape, e uint64) { late(r, e+1, true, 0); late(r, e-1, true, 0) }, 0},
-		{"its node is down", LevelHandover - 1, 0, func(r *tape, _ uint64) { r.down("a") }, 1},
-		{"its node starts anew", LevelHandover - 1, 0, func(r *tape, _ uint64) { r.up("a") }, 1},
-		{"another node is down", LevelHandover - 1, 0, func(r *tape, _ uint64) { r.down("b") }, 0},
+		{"nobody tells yet", levelHandover - 1, 0, func(r *tape, _ uint64) { tick(r, parkedWillTimeout-1) }, 0},
+		{"nobody tells in time", levelHandover - 1, 0, func(r *tape, _ uint64) { tick(r, parkedWillTimeout) }, 1},
+		{"it was left before", levelHandover - 1, 0, func(r *tape, e uint64) { late(r, e, false, 0) }, 0},
+		{"it was lost", levelHandover - 1, 0, func(r *tape, e uint64) { late(r, e, true, 0) }, 1},
+		{"it was sent away and is back", levelHandover - 1, 0, func(r *tape, e uint64) { late(r, e, true, 30) }, 0},
+		{"it was sent away and has begun anew", levelHandover - 1, 10, func(r *tape, e uint64) { late(r, e, true, 30) }, 1},
+		{"told too late", levelHandover - 1, 0, func(r *tape, e uint64) { tick(r, parkedWillTimeout); late(r, e, true, 0); late(r, e, false, 0) }, 1},
+		{"told twice", levelHandover - 1, 0, func(r *tape, e uint64) { late(r, e, true, 0); late(r, e, true, 0) }, 1},
+		{"told of another connection", levelHandover - 1, 0, func(r *tape, e uint64) { late(r, e+1, true, 0); late(r, e-1, true, 0) }, 0},
+		{"its node is down", levelHandover - 1, 0, func(r *tape, _ uint64) { r.down("a") }, 1},
+		{"its node starts anew", levelHandover - 1, 0, func(r *tape, _ uint64) { r.up("a") }, 1},
+		{"another node is down", levelHandover - 1, 0, func(r *tape, _ uint64) { r.down("b") }, 0},
 		{"a member does not tell", levelParkedWills - 1, 0, func(*tape, uint64) {}, 1},
-		{"the claim came behind its end", LevelHandover, 0, func(*tape, uint64) {}, 1},
+		{"the claim came behind its end", levelHandover, 0, func(*tape, uint64) {}, 1},
 	} {
 		for _, restarted := range []bool{false, true} {
 			name := c.name
@@ -124,7 +124,7 @@ func TestSessionWithoutUser(t *testing.T) {
 		{Level, "", "anna", nil},
 		{Level, "anna", "", ErrForeignSession},
 		{Level, "anna", "ben", ErrForeignSession},
-		{LevelHandover - 1, "", "anna", ErrForeignSession},
+		{levelHandover - 1, "", "anna", ErrForeignSession},
 	} {
 		r := newTape(t)
 		r.level = c.level

@@ -66,9 +66,9 @@ func (a *applier) publishWill(client, user string, w *logpb.Will) {
 		_, id = tenancy.SplitClientID(client)
 	}
 	of, state := auth.StateOf(topic)
-	own := state && of == id && a.level >= LevelHandover // a bridge's own state topic needs no rule
+	own := state && of == id && a.level >= levelHandover // a bridge's own state topic needs no rule
 	canPublish := (*auth.Rights).MayPublishLater
-	if a.level < LevelOrder && tenant == nil {
+	if a.level < levelOrder && tenant == nil {
 		canPublish = (*auth.Rights).MayPublishByName // A JWT can carry a $+ rule at any feature level.
 	}
 	if !own && !canPublish(a.objects.policy.RightsOf(identityOf(user, client, w.Bearer)), w.Topic) {

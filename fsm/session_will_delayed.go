@@ -84,7 +84,7 @@ func (st *state) indexWill(s *sess) {
 func (a *applier) clearWill(s *sess) {
 	rec := s.rec
 	rec.Will, rec.WillAt, rec.WillAfter = nil, 0, 0
-	if a.reached >= LevelV060 {
+	if a.reached >= levelV060 {
 		rec.NewClient, rec.Arrival = false, 0
 	}
 	a.indexWill(s)
@@ -101,7 +101,7 @@ func (a *applier) cancelWillFor(old, next *sess) {
 
 // matchArrival cancels the oldest delayed will that the new connection of s can be the return for. The caller stores s.
 func (a *applier) matchArrival(s *sess) {
-	if s.asArrival == nil || a.reached < LevelV060 {
+	if s.asArrival == nil || a.reached < levelV060 {
 		return
 	}
 	from := &willEntry{will: s.asArrival.will, user: s.rec.User}
@@ -121,7 +121,7 @@ func (a *applier) matchDelayedWill(s *sess) {
 	from := &willEntry{will: willHash(rec.Will.Topic, rec.Will.Payload), user: rec.User, at: max(rec.Epoch, uint64(session.At(rec.WillAfter+1, 0)))}
 	next := findWillEntry(a.arrivals, from, func(e *willEntry) bool {
 		if e.sess.isLost() {
-			return a.reached >= LevelV060 && !a.arrivedAsNodeFailed(e.sess)
+			return a.reached >= levelV060 && !a.arrivedAsNodeFailed(e.sess)
 		}
 		return e.sess != s
 	})

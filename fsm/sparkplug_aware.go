@@ -15,7 +15,7 @@ func (v *visibleState) certificateTopic(topic string) string {
 	}
 	var namespace *tenancy.Namespace
 	short := topic
-	if t := v.tenants.OfTopic(topic); t != nil && v.reached >= LevelV050 {
+	if t := v.tenants.OfTopic(topic); t != nil && v.reached >= levelV050 {
 		namespace, short = t.Namespace, topic[tenancy.PrefixLen(t.Namespace, topic):]
 	}
 	if isBirthTopic(short) && (topics.Match("spBv1.0/+/NBIRTH/+", short) || topics.Match("spBv1.0/+/DBIRTH/+/+", short)) {

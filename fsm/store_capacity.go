@@ -75,7 +75,7 @@ func queueCapacity(usable []uint64) uint64 {
 // is needed. A node can evict segment files, but not open segments (heads). The smallest volume decides,
 // because smaller heads lose nothing.
 func (s *Store) FitHeads(usable []uint64) *logpb.SettingPut {
-	if len(usable) == 0 || s.Reached() < LevelHistory {
+	if len(usable) == 0 || s.Reached() < levelHistory {
 		return nil
 	}
 	fit := min(max(slices.Min(usable)/headsPerVolume>>20, 1)<<20, maxOpenBytes)

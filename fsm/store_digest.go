@@ -322,7 +322,7 @@ const minKeptDigests = 1 << 14
 // entryDigests is a running hash of the applied Raft log entries and their indexes, with its recent values.
 // Once two nodes have applied different entries, their digests differ from then on.
 type entryDigests struct {
-	sum    uint64 // 0 while a member is below LevelSelfCheck
+	sum    uint64 // 0 while a member is below levelSelfCheck
 	recent []digestAt
 	dirty  bool // sum is not in the Pebble batch yet
 }
@@ -334,10 +334,10 @@ type digestAt struct{ index, sum uint64 }
 func EntrySum(data []byte) uint64 { return xxhash.Sum64(data) }
 
 // digestEntry adds the entry that was just applied to the running hash. An older version keeps no such hash,
-// so all nodes restart it at the entry with which the last member reaches LevelSelfCheck.
+// so all nodes restart it at the entry with which the last member reaches levelSelfCheck.
 func (a *applier) digestEntry(index uint64) {
 	d, sum := &a.digests, uint64(0)
-	if a.level >= LevelSelfCheck {
+	if a.level >= levelSelfCheck {
 		var b [24]byte
 		binary.BigEndian.PutUint64(b[:], d.sum)
 		binary.BigEndian.PutUint64(b[8:], index)
@@ -367,7 +367,7 @@ func (d *entryDigests) setSum(index, sum uint64) {
 
 // EntryDigest returns the running hash of the Raft log entries up to index, for comparison with other nodes.
 // It is unknown for an index that is not applied yet, is too old, precedes the opening of this state, or at
-// which a member was below LevelSelfCheck. It takes the apply lock.
+// which a member was below levelSelfCheck. It takes the apply lock.
 func (s *Store) EntryDigest(index uint64) (sum uint64, known bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

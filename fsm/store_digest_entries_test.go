@@ -53,10 +53,10 @@ func TestEntryDigest(t *testing.T) {
 
 func TestEntryDigestWaitsForAllMembers(t *testing.T) {
 	r := newTape(t)
-	for _, level := range []uint32{LevelJoining, LevelSelfCheck} {
+	for _, level := range []uint32{levelSelfCheck - 1, levelSelfCheck} {
 		r.level = level
 		r.up("b")
-		if _, known := r.store.EntryDigest(r.index); known != (level == LevelSelfCheck) {
+		if _, known := r.store.EntryDigest(r.index); known != (level == levelSelfCheck) {
 			t.Errorf("with a member at level %d the digest is known: %v", level, known)
 		}
 	}

@@ -68,7 +68,7 @@ const (
 	metaApplied = "Mapplied" // Raft index
 	metaStamp   = "Mstamp"   // cluster time, ms
 	metaFilter  = "Mfilter"  // the last filter ID that was assigned
-	metaLevel   = "Mlevel"   // common.reached, from LevelIdentity on
+	metaLevel   = "Mlevel"   // common.reached, from levelIdentity on
 )
 
 // These begin the keys of the records that only a cluster with tenants has.

@@ -225,7 +225,7 @@ func (s *payloadSet) withoutDeleted(b *pebble.Batch) (*payloadSet, error) {
 // referToPayload returns a reference to the payload of a message that is being queued at p, or false if the record must
 // contain the payload. It keeps no slice but payload.
 func (a *applier) referToPayload(p session.Pos, payload []byte, filters []*filter) (payloadRef, bool) {
-	if len(payload) < minReferencedPayload || a.reached < LevelV060 || a.gen.payloads.maxBytes == 0 {
+	if len(payload) < minReferencedPayload || a.reached < levelV060 || a.gen.payloads.maxBytes == 0 {
 		return payloadRef{}, false
 	}
 	offset, isInEntry := a.payloadOffset(payload)

@@ -114,7 +114,7 @@ func TestOnlyLargePayloadsAreReferencedFromLevel22(t *testing.T) {
 	for _, tt := range []struct {
 		level      uint32
 		size, want int
-	}{{LevelV060, minReferencedPayload, minReferencedPayload}, {LevelV060, minReferencedPayload - 1, 0}, {LevelV050, minReferencedPayload, 0}} {
+	}{{levelV060, minReferencedPayload, minReferencedPayload}, {levelV060, minReferencedPayload - 1, 0}, {levelV050, minReferencedPayload, 0}} {
 		r := newReferringTape(t, tt.level, Config{KeepDead: true})
 		r.publish("a", "pub", r.epoch, "one", string(noise(0, tt.size)), 1)
 		r.publish("a", "pub", r.epoch, "nobody", string(noise(1, tt.size)), 1)

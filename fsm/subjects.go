@@ -15,7 +15,7 @@ type common struct {
 	now         int64        // cluster time in ms: the timestamp of the last entry
 	wallOffsets []wallOffset // the oldest first; never changed in place
 	level       uint32       // the lowest feature level among the members
-	// reached is the highest level so far, recorded from LevelIdentity on. A member that joins later, and has
+	// reached is the highest level so far, recorded from levelIdentity on. A member that joins later, and has
 	// not reported its level yet, does not lower it.
 	reached  uint32
 	limits   Limits // parsed from the settings

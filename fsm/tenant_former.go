@@ -23,7 +23,7 @@ func CheckNewUser(p *auth.Policy, tenant, name string) error {
 }
 
 func (tt *tenantTable) checkNewUser(tenant, name string) error {
-	if tt.reached < LevelV060 {
+	if tt.reached < levelV060 {
 		return nil
 	}
 	return CheckNewUser(tt.objects.policy, tenant, name)
@@ -34,7 +34,7 @@ func (tt *tenantTable) checkNewUser(tenant, name string) error {
 // tenant's own record stays, so a tenant's administrator cannot add any number of them.
 func (ot *objectTable) rememberFormerUser(u *logpb.User) {
 	t := ot.tenants.Get(u.Tenant)
-	if t == nil || ot.reached < LevelV050 {
+	if t == nil || ot.reached < levelV050 {
 		return
 	}
 	if strings.HasPrefix(u.Name, tenancy.UserPrefix(t.Name)) && (!t.Removing || ot.tenants.wasUsed(t)) {

@@ -65,7 +65,7 @@ func TestNoCommandCreatesAUserWithATenantsName(t *testing.T) {
 		}
 		r.checkReplay(7)
 
-		if err := create(tapeWithFormerUsers(t, LevelV050), "", "moved"); err != nil {
+		if err := create(tapeWithFormerUsers(t, levelV050), "", "moved"); err != nil {
 			t.Errorf("%s: a log of release 0.5.0 replays differently: %v", way, err)
 		}
 	}

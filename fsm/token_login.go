@@ -19,7 +19,7 @@ const (
 	LoginByUser  = "user"
 )
 
-// These are the audit operations of dashboard sessions. They must not be proposed below LevelDashboard.
+// These are the audit operations of dashboard sessions.
 const (
 	AuditLogin  = "login"
 	AuditLogout = "logout"

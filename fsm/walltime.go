@@ -64,13 +64,13 @@ func toWallTime(offsets []wallOffset, stamp int64) time.Time {
 }
 
 // Ahead returns the last recorded offset of wall time from cluster time. ok is false until the cluster has
-// reached LevelHandover, before which no offset may be proposed.
+// reached levelHandover, before which no offset may be proposed.
 func (s *Store) Ahead() (d time.Duration, ok bool) {
 	t := s.visible.Load()
 	if n := len(t.wallOffsets); n > 0 {
 		d = time.Duration(t.wallOffsets[n-1].ahead) * time.Millisecond
 	}
-	return d, t.reached >= LevelHandover
+	return d, t.reached >= levelHandover
 }
 
 // Pause is a time between two leaders in which the Raft log has no entry. The cluster was down for at most that long.

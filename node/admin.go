@@ -68,7 +68,7 @@ func (n *Node) openOperator(ctx context.Context) (err error) {
 		LoginFile: n.dir.Logins(),
 		Node: ops.Node{
 			Endpoint: n.endpoint.Status,
-			Serving:  n.listeners.isAnyOpen, Closed: n.listeners.problems, Admitting: n.admitting.Load, Admit: n.updateAdmission, Forming: n.forming.waitReason,
+			Serving:  n.listeners.isAnyOpen, Closed: n.listeners.problems, Admitting: n.admitting.Load, Admit: n.updateAdmission, Awaiting: n.awaitedMembers,
 			ConfigProblem: n.reload.drift.describe, CheckRestart: n.checkRestart, RefusedUsers: n.pressure.refusedUsers,
 			FilesWanted: n.requiredFiles, PlanConfig: n.PlanConfig, ApplyConfig: n.ApplyConfig, GroupDevices: n.groupDevices,
 			Refusing: n.pressure.describeRefusals, RefusesAll: n.pressure.refusesAll, Memory: n.mem.usage, Dropped: n.queues.total.Load, Listeners: n.tls.list,

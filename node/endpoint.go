@@ -22,7 +22,7 @@ func (n *Node) openEndpoint(context.Context) error {
 	return nil
 }
 
-// recordEndpoint updates this node's member record. During an upgrade, that fails until every member supports it.
+// recordEndpoint updates this node's member record.
 func (n *Node) recordEndpoint(ctx context.Context) {
 	if !n.hasLease() {
 		return

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -61,6 +62,9 @@ func (f *formationGate) waitReason() string {
 	}
 	return fmt.Sprintf("the new cluster accepts clients once %d of its initial nodes (%s) are voters", votersToForm(len(initial)), strings.Join(initial, ", "))
 }
+
+// awaitedMembers returns a sentence that says which members the cluster waits for before it accepts clients, or "".
+func (n *Node) awaitedMembers() string { return cmp.Or(n.oldData.waitReason(), n.forming.waitReason()) }
 
 // markLeft logs why the node is no longer a member and closes the Left channel. Later calls do nothing.
 func (n *Node) markLeft(why string) {

@@ -28,10 +28,14 @@ import (
 
 // meshProtocols returns the ALPN protocols of the mesh port that require a node certificate.
 func meshProtocols() []string {
-	return []string{
+	var names []string
+	for _, proto := range []string{
 		mesh.ProtoRaft, mesh.ProtoGossip, mesh.ProtoForward, mesh.ProtoControl, mesh.ProtoPack, mesh.ProtoHandOver,
 		consensus.ProtoLease, consensus.ProtoSnapshot,
+	} {
+		names = append(names, proto, mesh.ReleaseName(proto, fsm.Level))
 	}
+	return names
 }
 
 // meshTLS provides the TLS configurations for connections between nodes, from this node's certificate.
@@ -125,8 +129,9 @@ func (n *Node) openMesh(ctx context.Context) error {
 	n.loadMemberAddresses()
 	n.identity.SetAllowed(n.allowPeer)
 	n.problems = problems.New(n.log)
-	n.mesh, err = mesh.Open(ctx, mesh.Config{Node: n.Config().Node.ID, Listen: n.Config().Mesh.Listen}, mesh.Deps{
+	n.mesh, err = mesh.Open(ctx, mesh.Config{Node: n.Config().Node.ID, Level: fsm.Level, Listen: n.Config().Mesh.Listen}, mesh.Deps{
 		TLS: meshTLS{n.identity}, Logger: n.log, Registerer: n.reg, Addresses: n.addresses.lookup, Problems: n.problems,
+		SameReleaseOnly: n.oldData.sameReleaseOnly,
 	})
 	if err != nil {
 		return err
@@ -151,8 +156,6 @@ func (n *Node) openForwarder(ctx context.Context) (err error) {
 		Network: n.mesh, Logger: n.log, Registerer: n.reg,
 		Deliver: n.deliverRemote, Applied: n.observed.Load,
 		MustHold:    func() bool { return n.consensus.LacksChange() }, // Consensus is opened later, but before the mesh starts.
-		CanSendAsOf: func() bool { return n.store.Level() >= fsm.LevelLeft },
-		CanFlush:    func() bool { return n.store.Level() >= fsm.LevelOrder },
 		Incarnation: n.incarnationOf,
 		CanDetour: func() bool {
 			_, hasLeader := n.consensus.Leader()
@@ -181,7 +184,6 @@ func (n *Node) incarnationOf(node string) uint64 {
 // deliverRemote passes the QoS 0 messages that a peer has forwarded to the local broker.
 func (n *Node) deliverRemote(_ string, batch []forward.Delivery) {
 	publisher, epoch := "", uint64(0)
-	ordered := n.store.Level() >= fsm.LevelOrder // on older nodes, the Raft log often overtakes the mesh
 	for _, d := range batch {
 		if d.Client != "" {
 			n.broker.DeliverRemoteTo(d.Client, d.Message, d.Subscription)
@@ -193,7 +195,7 @@ func (n *Node) deliverRemote(_ string, batch []forward.Delivery) {
 		if d.Index < epoch {
 			continue // the publisher has reconnected since, and newer messages may have been delivered
 		}
-		n.broker.DeliverRemote(d.Message, broker.RemoteOrder{AsOf: d.AsOf, Index: d.Index, Ordered: ordered}, d.CacheSlot)
+		n.broker.DeliverRemote(d.Message, broker.RemoteOrder{AsOf: d.AsOf, Index: d.Index}, d.CacheSlot)
 	}
 }
 
@@ -259,8 +261,7 @@ func (n *Node) openGossip(context.Context) (err error) {
 	n.gossip, err = gossip.Open(gossip.Deps{
 		Node: n.Config().Node.ID, Network: n.mesh, Members: n.addresses.members, Logger: n.log, Registerer: n.reg,
 		OnDigest: n.checkRouteDigest, OnRecord: n.routes.ReceiveRecord,
-		Incarnation:     func() uint64 { return uint64(n.consensus.Incarnation()) },
-		HasOlderMembers: func() bool { return n.store.Level() < fsm.LevelV060 },
+		Incarnation: func() uint64 { return uint64(n.consensus.Incarnation()) },
 	})
 	if err != nil {
 		return err

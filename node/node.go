@@ -115,6 +115,7 @@ type Node struct {
 	queues          queueLimiter
 	rebuild         rebuilder
 	forming         formationGate
+	oldData         oldDataGate
 	pressure        memoryPressure
 	reload          reloader
 	retained        retainedUsage
@@ -332,7 +333,7 @@ func (n *Node) openStore(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	n.store = s
+	n.store, n.oldData = s, oldDataGate{state: s, startedEmpty: s.AppliedIndex() == 0}
 	n.onClose("state", s.Close)
 	return nil
 }

@@ -150,10 +150,7 @@ func (o *orphanedSessions) release(context.Context) {
 			continue
 		}
 		o.n.log.Info("released a session that had no connection", "client", client)
-		release := &logpb.Release{Client: client, Epoch: uint64(epoch), Will: true}
-		if o.n.store.Reached() >= fsm.LevelHistory {
-			release.Reason = uint32(fsm.ReasonNodeUnavailable)
-		}
+		release := &logpb.Release{Client: client, Epoch: uint64(epoch), Will: true, Reason: uint32(fsm.ReasonNodeUnavailable)}
 		err := o.n.cluster.Propose(o.n.ctx, &logpb.Item{Kind: &logpb.Item_Release{Release: release}})
 		if err != nil && !errors.Is(err, fsm.ErrStale) {
 			o.n.log.Debug("failed to release a session; retrying", "client", client, "err", err)
@@ -187,6 +184,8 @@ func (n *Node) runLeaderTasks(ctx context.Context) {
 	n.members.AdjustVoters()
 }
 
-// hasLease reports whether the node holds a lease, the split-brain check lets it serve, and its current run
-// (its incarnation) is recorded in the Raft log.
-func (n *Node) hasLease() bool { return brokerLog{n: n}.Leased() && n.consensus.Incarnation() != 0 }
+// hasLease reports whether the node holds a lease, the split-brain check and the level of its state let it serve,
+// and its current run (its incarnation) is recorded in the Raft log.
+func (n *Node) hasLease() bool {
+	return brokerLog{n: n}.Leased() && n.consensus.Incarnation() != 0 && n.oldData.isOpen()
+}

@@ -49,7 +49,7 @@ func (n *Node) groupOf(d fsm.Device, connected bool) api.DeviceGroup {
 }
 
 // groupDevices groups the connected and recently seen devices of the cluster. It asks the nodes as well as reading the
-// records, which lack the clients without an ID, and the profiles of connections that began during an upgrade.
+// records, which lack the clients without an ID.
 func (n *Node) groupDevices(ctx context.Context, q api.ProfileRequest) ([]api.DeviceGroup, error) {
 	groups, err := lockout.NewGroups(q)
 	if err != nil {

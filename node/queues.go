@@ -240,7 +240,7 @@ func (q *queueLimiter) handleVolumeRequest(context.Context, cluster.None) (volum
 // fitToVolumes adapts the default of queue.total_bytes and the size of open history segments to the sizes of
 // the voters' disks. It acts only on the leader, and only if every voter responds.
 func (q *queueLimiter) fitToVolumes(ctx context.Context, rpc *cluster.RPC[cluster.None, volumeResponse]) {
-	if !q.n.cluster.IsLeader() || !q.n.hasLease() || q.n.store.Level() < fsm.LevelSelfCheck {
+	if !q.n.cluster.IsLeader() || !q.n.hasLease() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, volumePollInterval)

@@ -10,7 +10,6 @@ import (
 
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
 
@@ -19,7 +18,7 @@ type takeoverResponse struct {
 	Release []byte `json:"release,omitempty"`
 }
 
-var errPeerUnavailable = errors.New("the node is down, or its version does not support this request")
+var errPeerUnavailable = errors.New("the node is down")
 
 // sessionTakeover ends a client's connection on one node when the client has reconnected to another.
 type sessionTakeover struct {
@@ -37,10 +36,10 @@ func (t *sessionTakeover) isAnyMemberDown() bool {
 // returns the disconnect record if that node has not committed it yet, and otherwise nil.
 func (t *sessionTakeover) endRemote(ctx context.Context, node string, request broker.Takeover) (*logpb.Release, error) {
 	m := t.n.cluster.Member(node)
-	if m == nil || m.Incarnation == 0 || m.Incarnation == t.refusals.Recent() || t.n.store.Level() < fsm.LevelHandover {
+	if m == nil || m.Incarnation == 0 || m.Incarnation == t.refusals.Recent() {
 		return nil, errPeerUnavailable
 	}
-	got, err := t.rpc.CallNode(ctx, node, takeoverForLevel(request, t.n.store.Level()))
+	got, err := t.rpc.CallNode(ctx, node, request)
 	if t.refusals.Record(m.Incarnation, err); err != nil || got.Release == nil {
 		return nil, err
 	}
@@ -49,14 +48,6 @@ func (t *sessionTakeover) endRemote(ctx context.Context, node string, request br
 		return nil, fmt.Errorf("read how the connection ended: %w", err)
 	}
 	return r, nil
-}
-
-// takeoverForLevel omits the fields that a node at this feature level does not know, because it would refuse the request.
-func takeoverForLevel(request broker.Takeover, level uint32) broker.Takeover {
-	if level < fsm.LevelV050 {
-		request.CleanStart = false
-	}
-	return request
 }
 
 // handleRequest serves endRemote: it ends the local connection of a client that has reconnected elsewhere.

@@ -47,7 +47,7 @@ func (op *Operator) Ready() api.Readiness {
 		ok  bool
 		why string
 	}{
-		{r.Lease, cmp.Or(op.Node.Forming(), noLease)},
+		{r.Lease, cmp.Or(op.Node.Awaiting(), noLease)},
 		{r.CaughtUp, notCaughtUp},
 		{op.Node.Serving(), op.whyNotServing()},
 		{!r.Draining, "the node is draining"},

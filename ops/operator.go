@@ -60,8 +60,8 @@ import (
 type Node struct {
 	// Serving reports whether a listener is open, and Admitting whether the broker accepts clients.
 	Serving, Admitting func() bool
-	// Forming returns why a new cluster does not accept clients yet, or "".
-	Forming func() string
+	// Awaiting says which members a new or upgraded cluster waits for before it accepts clients, or returns "".
+	Awaiting func() string
 	// Closed returns the listeners that could not be opened as configured.
 	Closed func() []api.ClosedListener
 	// Endpoint returns the state of the floating address or nil, and for how long it has had no standby.

@@ -22,7 +22,7 @@ import (
 // The kinds of certificate records in the replicated state.
 const (
 	KindClient   = "client"
-	KindNode     = "node"
+	KindNode     = fsm.CertKindNode
 	KindListener = "listener"
 	KindUnknown  = fsm.CertUnknown
 )

@@ -120,7 +120,7 @@ func (b *batch) seal(node string, incarnation, number uint64) (spare []byte) {
 func (b *batch) body() []byte { return b.frame[entryHeadroom:] }
 
 // wireFrame returns the sealed batch with its length prefix, to be written to the leader. An empty frame
-// directly before it marks it for group commit; older leaders take that for a keepalive.
+// directly before it marks it for group commit.
 func (b *batch) wireFrame() []byte {
 	if !b.ownedByRaft && b.grouped {
 		return b.frame[entryHeadroom-8:]

@@ -14,8 +14,8 @@ import (
 	"github.com/mqcluster/mqcluster/internal/wakeup"
 )
 
-// These are the keys of the JSON records that this package keeps in raft.db beside the vote. Released
-// versions ignore the records, so after a downgrade they can be out of date, but they never claim too much.
+// These are the keys of the JSON records that this package keeps in raft.db beside the vote. In stored data
+// they can be missing or out of date, but they never claim too much.
 var (
 	keyCommitted   = []byte("Committed")   // commitRecord
 	keySnapshot    = []byte("Snapshot")    // raft.SnapshotMeta of the newest snapshot

@@ -13,7 +13,6 @@ import (
 
 	"github.com/mqcluster/mqcluster/cluster/raftlog"
 	"github.com/mqcluster/mqcluster/cluster/snapshot"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
@@ -139,7 +138,7 @@ func filledVolume(dir string) func(*Deps) {
 
 func TestFilledLogIsReturnedWithoutALeader(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		n := newDiskNode(t, fsm.LevelSelfCheck-1)
+		n := newDiskNode(t)
 		noError(t, n.Close())
 		last := fillLog(t, n.config, 60)
 		n.state.Apply(&raft.Log{Index: last, Type: raft.LogBarrier})
@@ -178,7 +177,7 @@ func TestFilledLogIsReturnedAfterACrash(t *testing.T) {
 // A truncation can come after raft has deleted the whole log for a received snapshot.
 func TestLateTruncation(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		n := newDiskNode(t, fsm.LevelSelfCheck)
+		n := newDiskNode(t)
 		log := n.compactor.log
 		noError(t, log.StoreLog(&raft.Log{Index: 2}), log.DeleteRange(1, 2))
 		noError(t, log.DeleteRange(1, 1), log.StoreLog(&raft.Log{Index: 100}), log.DeleteRange(1, 1))
@@ -205,11 +204,10 @@ func TestMembershipChangeOnAFullDisk(t *testing.T) {
 	})
 }
 
-// Below the feature level a node writes what older versions read. From then on it writes
-// large data once, and older versions, which read the key "Journal" as a number, refuse the log.
-func TestSegmentsNeedTheFeatureLevel(t *testing.T) {
+// Large data is written once, to a segment, and counts towards the size of the log.
+func TestLargeEntriesGoToSegments(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		n := newDiskNode(t, fsm.LevelLarge-1)
+		n := newDiskNode(t)
 		var logs []*raft.Log
 		for i, size := range []int{mib, 8 * mib} {
 			data := make([]byte, size)
@@ -217,20 +215,10 @@ func TestSegmentsNeedTheFeatureLevel(t *testing.T) {
 			logs = append(logs, &raft.Log{Index: 2 + uint64(i), Term: 1, Type: raft.LogCommand, Data: data})
 		}
 		noError(t, n.store.StoreLog(logs[0]))
-		_, err := raftlog.ReadUint64(n.store, []byte("Journal"))
-		if names, _ := segmentFiles(t, n.config.Dir); err != nil || len(names) > 0 {
-			t.Fatalf("below the level, the segments are %v: %v", names, err)
-		}
-
-		n.level = fsm.LevelLarge
-		noError(t, n.reopen())
 		before := n.compactor.file.DBBytes()
 		noError(t, n.store.StoreLog(logs[1]), n.reopen())
-		if _, size := segmentFiles(t, n.config.Dir); size != 8*mib || n.compactor.file.DBBytes() > 2*before || n.compactor.fileBytes() != n.compactor.file.DBBytes()+size {
+		if _, size := segmentFiles(t, n.config.Dir); size != 9*mib || n.compactor.file.DBBytes() > 2*before || n.compactor.fileBytes() != n.compactor.file.DBBytes()+size {
 			t.Errorf("the segments have %d bytes, raft.db has %d, and %d are counted", size, n.compactor.file.DBBytes(), n.compactor.fileBytes())
-		}
-		if _, err := raftlog.ReadUint64(n.store, []byte("Journal")); err == nil {
-			t.Error("an older version would open a log with references")
 		}
 		if _, last, err := indexRange(n.store); err != nil || last != 3 {
 			t.Errorf("the log ends at entry %d: %v", last, err)

@@ -44,8 +44,6 @@ type State interface {
 	Stamp() int64
 	// Members returns the cluster's nodes as of AppliedIndex. The result is never modified afterwards.
 	Members() []*logpb.Member
-	// Level returns the feature level that all members have.
-	Level() uint32
 	// Commands returns a running count of the commands applied. It may start again from 0.
 	Commands() uint64
 }
@@ -165,7 +163,7 @@ type Deps struct {
 	DiskState func() DiskState
 	// Space returns the free disk space, from which the Raft log is sized; nil means a large disk.
 	Space func() Space
-	// Tables lets snapshots be checkpoints that share the files of FSM. If it is nil, they are archives.
+	// Tables describes the files of FSM that snapshots share. It may be nil.
 	Tables Tables
 }
 

@@ -242,7 +242,7 @@ func TestOldNodeNeitherServesNorLeads(t *testing.T) {
 		c.waitForLeases()
 		old := c.followers()[0]
 		old.crash()
-		oldName, old.cfg.Level = old.name, fsm.LevelV040
+		oldName, old.cfg.Level = old.name, fsm.MinLevel
 		c.restart(old, true)
 		for round := range 10 {
 			time.Sleep(2 * time.Second)

@@ -24,7 +24,7 @@ func TestFollowerTakesStaleEntriesForCommitted(t *testing.T) {
 		name    string
 		vouched bool
 		want    uint64
-	}{{"as raft 1.7.3 sends it", false, commit}, {"vouched for", true, shared}} {
+	}{{"as raft 1.8.0 sends it", false, commit}, {"vouched for", true, shared}} {
 		runVirtual(t, tt.name, func(t *testing.T) {
 			f := newFakeFSM("n1")
 			f.observe = func(fsm.Event) {}

@@ -11,7 +11,7 @@ import (
 
 func TestLogReaderNamesTheRepair(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		n := newDiskNode(t, fsm.Level)
+		n := newDiskNode(t)
 		data := []byte("picture")
 		noError(t, n.snapshotWithoutRaft(), n.store.StoreLog(&raft.Log{Index: 2, Term: 1, Data: data}))
 		n.close()
@@ -40,7 +40,7 @@ func TestLogReaderNamesTheRepair(t *testing.T) {
 // Until a received snapshot has replaced the state, a crash leaves the old state, which may refer to the Raft log.
 func TestLogIsKeptForAStateThatIsNotReplacedYet(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		n := newDiskNode(t, fsm.Level)
+		n := newDiskNode(t)
 		n.cfg.TrailingLogs = 1
 		noError(t, n.snapshotWithoutRaft())
 		for index := uint64(2); index <= 9; index++ {

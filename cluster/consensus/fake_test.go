@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"archive/tar"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -163,8 +164,6 @@ func (f *fakeFSM) Stamp() int64 {
 	return f.LogTime
 }
 
-func (f *fakeFSM) Level() uint32 { return fsm.Level }
-
 func (f *fakeFSM) Commands() uint64 { return f.commands.Load() }
 
 func (f *fakeFSM) Members() []*logpb.Member {
@@ -207,7 +206,11 @@ func (f *fakeFSM) Snapshot() (raft.FSMSnapshot, error) {
 
 func (f *fakeFSM) Restore(r io.ReadCloser) error {
 	var st fakeState
-	if err := json.NewDecoder(r).Decode(&st); err != nil {
+	archive := tar.NewReader(r)
+	if _, err := archive.Next(); err != nil {
+		return err
+	}
+	if err := json.NewDecoder(archive).Decode(&st); err != nil {
 		return err
 	}
 	f.mu.Lock()
@@ -220,7 +223,14 @@ func (f *fakeFSM) Restore(r io.ReadCloser) error {
 type fakeSnapshot []byte
 
 func (s fakeSnapshot) Persist(sink raft.SnapshotSink) error {
-	if _, err := sink.Write(s); err != nil {
+	archive := tar.NewWriter(sink)
+	if err := archive.WriteHeader(&tar.Header{Name: "state", Size: int64(len(s)), Typeflag: tar.TypeReg}); err != nil {
+		return err
+	}
+	if _, err := archive.Write(s); err != nil {
+		return err
+	}
+	if err := archive.Close(); err != nil {
 		return err
 	}
 	return sink.Close()

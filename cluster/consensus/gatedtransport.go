@@ -176,7 +176,7 @@ func (t *gatedTransport) forgetAck(id raft.ServerID) {
 }
 
 // clampCommitIndex lowers the commit index of an append to the last entry that the request carries or names:
-// min(leaderCommit, index of last new entry), as in the Raft paper. Raft 1.7.3 chooses the entries before it
+// min(leaderCommit, index of last new entry), as in the Raft paper. Raft 1.8.0 chooses the entries before it
 // backs off after failures, and reads the commit index after. Its follower commits up to the lesser of that
 // and its own last entry, so a returning old leader would apply entries that the others have replaced.
 func clampCommitIndex(req *raft.AppendEntriesRequest) {

@@ -2,32 +2,29 @@ package consensus
 
 import (
 	"maps"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/mqcluster/mqcluster/fsm"
 )
 
 // groupCommit runs on the leader, and proposes the lingered batches of several nodes together, in one entry.
 // The first batch waits briefly for the nodes that recently sent such batches.
 type groupCommit struct {
 	lingerDelay func() time.Duration // lingerPolicy.maxDelay
-	// propose passes the batches to raft, and returns the future of each.
-	propose func(batches [][]byte) ([]raft.ApplyFuture, error)
+	// propose passes the batches to raft as one entry.
+	propose func(batches [][]byte) (raft.ApplyFuture, error)
 
 	mu   sync.Mutex
 	seen map[string]time.Time // when each node's last batch arrived
 	open *batchGroup          // the group that further batches join
 }
 
-// batchGroup holds the batches of one group commit. futures and err are set when proposed is closed.
+// batchGroup holds the batches of one group commit. future and err are set when proposed is closed.
 type batchGroup struct {
 	batches  [][]byte
 	proposed chan struct{}
-	futures  []raft.ApplyFuture
+	future   raft.ApplyFuture
 	err      error
 }
 
@@ -35,7 +32,7 @@ type batchGroup struct {
 // cover two commits between nodes that are 10 ms apart.
 const activeNodeDelays = 9
 
-func newGroupCommit(lingerDelay func() time.Duration, propose func([][]byte) ([]raft.ApplyFuture, error)) *groupCommit {
+func newGroupCommit(lingerDelay func() time.Duration, propose func([][]byte) (raft.ApplyFuture, error)) *groupCommit {
 	return &groupCommit{lingerDelay: lingerDelay, propose: propose, seen: map[string]time.Time{}}
 }
 
@@ -63,10 +60,8 @@ func (c *groupCommit) join(node string, batch []byte) (raft.ApplyFuture, error) 
 			c.flush(g)
 		}
 	}
-	if <-g.proposed; g.err != nil {
-		return nil, g.err
-	}
-	return g.futures[i], nil
+	<-g.proposed
+	return g.future, g.err
 }
 
 // flush proposes g, unless another goroutine does.
@@ -78,7 +73,7 @@ func (c *groupCommit) flush(g *batchGroup) {
 	}
 	c.open = nil
 	c.mu.Unlock()
-	g.futures, g.err = c.propose(g.batches)
+	g.future, g.err = c.propose(g.batches)
 	close(g.proposed)
 }
 
@@ -87,21 +82,16 @@ func (c *Consensus) proposeBatch(lead *leadership, buf []byte) (raft.ApplyFuture
 	return c.propose(lead, func(stamp int64) ([]byte, error) { return wrapInEntry(buf, stamp), nil })
 }
 
-// proposeGroup passes batches to raft as one entry. While a member could not read that, they become entries
-// that arrive back to back, which raft still writes and sends together.
-func (c *Consensus) proposeGroup(lead *leadership, batches [][]byte) (futures []raft.ApplyFuture, err error) {
-	if len(batches) > 1 && c.deps.State.Level() >= fsm.LevelV040 {
-		f, err := c.propose(lead, func(stamp int64) ([]byte, error) { return joinInEntry(batches, stamp), nil })
-		if err != nil {
-			return nil, err
-		}
-		return slices.Repeat([]raft.ApplyFuture{newSharedFuture(f)}, len(batches)), nil
+// proposeGroup passes batches to raft as one entry.
+func (c *Consensus) proposeGroup(lead *leadership, batches [][]byte) (raft.ApplyFuture, error) {
+	if len(batches) == 1 {
+		return c.proposeBatch(lead, batches[0])
 	}
-	futures = make([]raft.ApplyFuture, len(batches))
-	for i := 0; i < len(batches) && err == nil; i++ {
-		futures[i], err = c.proposeBatch(lead, batches[i])
+	f, err := c.propose(lead, func(stamp int64) ([]byte, error) { return joinInEntry(batches, stamp), nil })
+	if err != nil {
+		return nil, err
 	}
-	return futures, err
+	return newSharedFuture(f), nil
 }
 
 // sharedFuture lets several goroutines wait for one entry, which raft's own future does not allow.

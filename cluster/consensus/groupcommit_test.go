@@ -1,7 +1,9 @@
 package consensus
 
 import (
+	"bytes"
 	"errors"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -15,7 +17,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
 
-// namedFuture is the future of the batch with this content.
+// namedFuture is the future of the entry with these batches.
 type namedFuture struct {
 	raft.ApplyFuture
 	batch string
@@ -25,12 +27,9 @@ func TestGroupCommitWaitsForActiveNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var proposals int
 		var failure error
-		c := newGroupCommit(newLingerPolicy(testPause).maxDelay, func(batches [][]byte) (futures []raft.ApplyFuture, err error) {
+		c := newGroupCommit(newLingerPolicy(testPause).maxDelay, func(batches [][]byte) (raft.ApplyFuture, error) {
 			proposals++
-			for _, b := range batches {
-				futures = append(futures, namedFuture{batch: string(b)})
-			}
-			return futures, failure
+			return namedFuture{batch: string(bytes.Join(batches, nil))}, failure
 		})
 		// round has the nodes come 100 µs apart, and wants all to go at the same time.
 		round := func(want time.Duration, nodes ...string) {
@@ -42,7 +41,7 @@ func TestGroupCommitWaitsForActiveNodes(t *testing.T) {
 					if went := time.Since(began); went != want || !errors.Is(err, failure) {
 						t.Errorf("of %v, %s went after %v with %v, want %v and %v", nodes, node, went, err, want, failure)
 					}
-					if err == nil && f != (namedFuture{batch: node}) {
+					if err == nil && f != (namedFuture{batch: strings.Join(nodes, "")}) {
 						t.Errorf("%s got the future %v", node, f)
 					}
 				})

@@ -91,7 +91,7 @@ func (c *Consensus) becomeLeader(ctx context.Context) {
 			term: term, ctx: ctx, startStamp: stamp, jump: jumpNewTerm,
 			clock: NewClock(firstStamp(stamp, age), c.now(), c.deps.Wall()),
 		}
-		lead.group = newGroupCommit(c.proposer.linger.maxDelay, func(batches [][]byte) ([]raft.ApplyFuture, error) {
+		lead.group = newGroupCommit(c.proposer.linger.maxDelay, func(batches [][]byte) (raft.ApplyFuture, error) {
 			return c.proposeGroup(lead, batches)
 		})
 		c.lead.Store(lead)

@@ -31,7 +31,7 @@ type guardedStore struct {
 	writes      stopwatch     // times the writes that raft's main loop waits for
 	lastCommand atomic.Uint64 // the index of the newest command that was stored
 	// truncated means that entries were deleted to be replaced. Their replacements are stored even if the disk
-	// is full, because raft 1.7.3 does not notice that the deleted ones are gone until it has stored
+	// is full, because raft 1.8.0 does not notice that the deleted ones are gone until it has stored
 	// something, and would refuse every append from then on.
 	truncated  atomic.Bool
 	onTruncate atomic.Pointer[func()] // for tests: entries were deleted, and their replacements are not stored yet

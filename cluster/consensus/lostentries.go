@@ -83,7 +83,7 @@ func (c *Consensus) refuseIfContradicted(rpc raft.RPC) bool {
 func (c *Consensus) acceptOfferedTerms(req *raft.InstallSnapshotRequest) TermHistory {
 	var theirs TermHistory
 	if json.Unmarshal(req.Peers, &theirs) != nil {
-		theirs = nil // released versions send no history
+		theirs = nil // Only the last entry of the snapshot is known then.
 	}
 	c.committed.mu.Lock()
 	defer c.committed.mu.Unlock()

@@ -6,13 +6,10 @@ import (
 	"strconv"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/mqcluster/mqcluster/fsm"
 )
 
 // A node whose version is too old for the cluster gets no lease. It must not lead either, or it would grant itself
-// one. So a pre-vote request carries the candidate's feature level after its address. Older versions only compare
-// that address with their leader's, and send no level.
+// one. So a pre-vote request carries the candidate's feature level after its address.
 
 const levelSeparator = " level="
 
@@ -40,11 +37,9 @@ func (c *Consensus) refuseOldCandidate(rpc raft.RPC) bool {
 	}
 	address, text, _ := bytes.Cut(req.Addr, []byte(levelSeparator))
 	req.Addr = address
-	level, err := strconv.ParseUint(string(text), 10, 32)
+	level, _ := strconv.ParseUint(string(text), 10, 32) // A request without a level counts as level 0.
+	err := c.checkLevel(uint32(level))
 	if err != nil {
-		level = fsm.LevelV040 // at most
-	}
-	if err = c.checkLevel(uint32(level)); err != nil {
 		rpc.Respond(nil, err)
 	}
 	return err != nil

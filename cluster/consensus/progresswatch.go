@@ -65,7 +65,7 @@ type verdict struct {
 	// Excluded is why the node is refused although it could have a lease. ReturnsIn is when that ends if it keeps up.
 	Excluded  Cause         `json:"excluded,omitempty"`
 	ReturnsIn time.Duration `json:"returns_in,omitempty"`
-	// Late means that the node is much slower than the others, and is to take no new clients. Release 0.5.0 gives no cause.
+	// Late means that the node is much slower than the others, and is to take no new clients.
 	Late      bool  `json:"late,omitempty"`
 	LateCause Cause `json:"late_cause,omitempty"`
 	// DelayedFor is how long ago the delays began that still count against the node, or 0.

@@ -10,7 +10,7 @@ import (
 // gaveWayLeases is for how many leases of quick commits a node still reports that it gave way.
 const gaveWayLeases = 60
 
-// selfReport is what a node says about itself in each lease request. Nodes before 0.5.0 leave it empty.
+// selfReport is what a node says about itself in each lease request.
 type selfReport struct {
 	// Process identifies this run of the program. Unlike the nonce, it outlasts the loss of a lease.
 	Process string `json:"process,omitempty"`
@@ -33,7 +33,7 @@ type selfReport struct {
 	GaveWay bool `json:"gave_way,omitempty"`
 }
 
-// isBusy takes a node of an older version for busy, so that it is neither excluded for load nor expected to lead better.
+// isBusy takes a node that has not reported yet for busy, so that it is neither excluded for load nor expected to lead better.
 func (r *selfReport) isBusy() bool { return r.Busy || r.Process == "" }
 
 // Standing is what the leader has last decided about this node.

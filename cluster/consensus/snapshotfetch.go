@@ -44,10 +44,6 @@ func (c *Consensus) fetchSnapshotLoop(ctx context.Context) {
 		if leader, ok := c.Leader(); ok {
 			err = c.fetchFromPeers(ctx, leader)
 		}
-		if _, unsupported := errors.AsType[*SnapshotError](err); unsupported {
-			c.deps.Fatal(err)
-			return
-		}
 		if err != nil && ctx.Err() == nil {
 			warn.Do(func() { c.log.Warn("the rebuild is waiting for a snapshot from another node", "err", err) })
 		}
@@ -58,8 +54,7 @@ func (c *Consensus) fetchSnapshotLoop(ctx context.Context) {
 }
 
 // fetchFromPeers asks each peer for a snapshot until one is installed. It tries the leader first, whose
-// snapshot can always be brought up to date. The error is a SnapshotError if all fail and the leader's
-// version is too old.
+// snapshot can always be brought up to date.
 func (c *Consensus) fetchFromPeers(ctx context.Context, leader string) error {
 	peers := slices.DeleteFunc(c.Servers(), func(s Server) bool { return s.Node == c.cfg.Node })
 	if i := slices.IndexFunc(peers, func(s Server) bool { return s.Node == leader }); i > 0 {
@@ -71,22 +66,12 @@ func (c *Consensus) fetchFromPeers(ctx context.Context, leader string) error {
 			c.deps.OnAddress(peer.Node, peer.Address)
 		}
 		err := c.fetchSnapshotFrom(ctx, peer)
-		switch {
-		case err == nil:
+		if err == nil {
 			return nil
-		case peer.Node == leader && isUnsupportedProtocol(err):
-			errs = append(errs, &SnapshotError{fmt.Errorf("the leader, node %s, is too old to send another: upgrade that node", leader)})
-		default:
-			errs = append(errs, fmt.Errorf("node %s: %s", peer.Node, err.Error()))
 		}
+		errs = append(errs, fmt.Errorf("node %s: %s", peer.Node, err.Error()))
 	}
 	return errors.Join(errs...)
-}
-
-// isUnsupportedProtocol reports whether err is a mesh port's TLS alert for an unknown protocol.
-func isUnsupportedProtocol(err error) bool {
-	op, ok := errors.AsType[*net.OpError](err)
-	return ok && op.Op == "remote error" && (op.Err.Error() == "tls: internal error" || op.Err.Error() == "tls: no application protocol")
 }
 
 // fetchSnapshotFrom downloads a peer's snapshot and installs it as this node's state.

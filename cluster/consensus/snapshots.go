@@ -66,7 +66,7 @@ func (s *snapshotStore) openDisk(db raft.StableStore) (err error) {
 		return err
 	}
 	s.disk, err = snapshot.Open(s.c.cfg.Dir, snapshot.Deps{
-		Logger: s.c.log, UseArchive: s.shouldUseArchive, OnDamage: s.handleDamagedFile, RecordedIndex: recorded.Index,
+		Logger: s.c.log, OnDamage: s.handleDamagedFile, RecordedIndex: recorded.Index,
 	})
 	return wrapSnapshotDamage(err)
 }
@@ -152,25 +152,11 @@ func (s *snapshotStore) info() (info snapshot.Info) {
 	return info
 }
 
-// shouldUseArchive reports whether a new snapshot is to be a full copy in the old format, which allows a
-// downgrade during a rolling upgrade. A node that is new, or lacks space for the copy, uses checkpoints.
-func (s *snapshotStore) shouldUseArchive() bool {
-	t := s.c.deps.Tables
-	if t == nil {
-		return true
-	}
-	if t.Reached() >= fsm.LevelSelfCheck || s.c.deps.State.AppliedIndex() == 0 || s.info().Files != nil {
-		return false
-	}
-	_, bytes, _ := t.Files()
-	space := s.c.diskSpace()
-	return space.Free >= space.Low+bytes
-}
-
-// needsReplacement reports whether the newest snapshot is damaged, or is a needless full copy.
+// needsReplacement reports whether the newest snapshot is damaged, or is a full copy in the format of an early
+// release. That copy stays below fsm.MinLevel, so that a node which was upgraded alone by mistake can be put back.
 func (s *snapshotStore) needsReplacement() bool {
-	info := s.info()
-	return info.Damaged || info.Archive && !s.shouldUseArchive()
+	info, t := s.info(), s.c.deps.Tables
+	return info.Damaged || info.Archive && t != nil && t.Reached() >= fsm.MinLevel
 }
 
 // pinnedBytes returns the size of the state's former table files that the newest snapshot keeps on disk.

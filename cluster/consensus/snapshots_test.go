@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"testing"
@@ -31,8 +32,8 @@ type tablesAt struct {
 
 func (t tablesAt) Reached() uint32 { return t.level }
 
-func newDiskNode(t *testing.T, level uint32) *diskNode {
-	n := &diskNode{t: t, config: testConfig(t.TempDir(), "n1"), stateDir: t.TempDir(), level: level, adjustDeps: func(*Deps) {}}
+func newDiskNode(t *testing.T) *diskNode {
+	n := &diskNode{t: t, config: testConfig(t.TempDir(), "n1"), stateDir: t.TempDir(), level: fsm.Level, adjustDeps: func(*Deps) {}}
 	noError(t, Bootstrap(n.config, []Server{{"n1", n.config.Store, n.config.Address, true}, {"n2", "s", "a", true}}), n.reopen())
 	t.Cleanup(n.close)
 	n.state.Apply(&raft.Log{Index: 1, Type: raft.LogConfiguration})
@@ -75,10 +76,27 @@ func onlyFile(t *testing.T, dir, pattern string) string {
 	return all[0]
 }
 
-func TestArchiveUntilAllMembersAreUpgraded(t *testing.T) {
+// storeArchive leaves a snapshot of the node's state in the format of the first releases, which is that of raft's own store.
+func (n *diskNode) storeArchive() {
+	store, err := raft.NewFileSnapshotStore(n.config.Dir, 1, io.Discard)
+	noError(n.t, err)
+	var entry raft.Log
+	noError(n.t, n.store.GetLog(1, &entry))
+	_, transport := raft.NewInmemTransport("")
+	sink, err := store.Create(raft.SnapshotVersionMax, 1, entry.Term, raft.DecodeConfiguration(entry.Data), 1, transport)
+	noError(n.t, err)
+	state, err := n.state.Snapshot()
+	noError(n.t, err)
+	defer state.Release()
+	noError(n.t, state.Persist(sink))
+}
+
+func TestArchiveIsReplacedAtTheMinimumLevel(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		n := newDiskNode(t, fsm.LevelSelfCheck-1)
-		noError(t, n.snapshotWithoutRaft(), n.reopenWithoutState())
+		n := newDiskNode(t)
+		n.storeArchive()
+		n.level = fsm.MinLevel - 1
+		noError(t, n.reopen(), n.reopenWithoutState())
 		archive := onlyFile(t, n.config.Dir, "snapshots/*/state.bin")
 		n.level++
 		noError(t, n.reopen(), n.reopenWithoutState())
@@ -95,7 +113,7 @@ func TestArchiveUntilAllMembersAreUpgraded(t *testing.T) {
 
 func TestDamagedMetadataIsReplacedAtStart(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		n := newDiskNode(t, fsm.LevelSelfCheck)
+		n := newDiskNode(t)
 		noError(t, n.snapshotWithoutRaft())
 		noError(t, replace(onlyFile(t, n.config.Dir, "snapshots/*/checkpoint.json"), `"Suffrage":0`, `"Suffrage":1`), n.reopen())
 		noError(t, n.snaps.disk.Verify(t.Context(), mib), n.halted)
@@ -108,7 +126,7 @@ func TestDamagedMetadataIsReplacedAtStart(t *testing.T) {
 func TestDamagedTableHaltsTheState(t *testing.T) {
 	t.Parallel()
 	runVirtual(t, "in the snapshot", func(t *testing.T) {
-		n := newDiskNode(t, fsm.LevelSelfCheck)
+		n := newDiskNode(t)
 		noError(t, n.snapshotWithoutRaft())
 		noError(t, flip(onlyFile(t, n.config.Dir, "snapshots/*/files/*.sst"), 10))
 		if err := n.snaps.disk.Verify(t.Context(), mib); err == nil || !errors.Is(n.halted, fsm.ErrCorrupt) {
@@ -120,7 +138,7 @@ func TestDamagedTableHaltsTheState(t *testing.T) {
 		noError(t, n.snaps.disk.Verify(t.Context(), mib))
 	})
 	runVirtual(t, "before its first snapshot", func(t *testing.T) {
-		n := newDiskNode(t, fsm.LevelSelfCheck)
+		n := newDiskNode(t)
 		noError(t, n.state.Flush())
 		noError(t, flip(onlyFile(t, n.stateDir, "*/*.sst"), 10))
 		if err := n.snapshotWithoutRaft(); err == nil || !errors.Is(n.halted, fsm.ErrCorrupt) || n.snapshotIndex() != 0 {
@@ -131,7 +149,7 @@ func TestDamagedTableHaltsTheState(t *testing.T) {
 
 func TestOvertakenSnapshotFails(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		s := newDiskNode(t, fsm.LevelSelfCheck).snaps
+		s := newDiskNode(t).snaps
 		s.SnapshotStore = raft.NewDiscardSnapshotStore()
 		local, errLocal := s.Create(1, 5, 1, raft.Configuration{}, 1, nil)
 		received, err := s.Create(1, 9, 1, raft.Configuration{}, 1, nil)

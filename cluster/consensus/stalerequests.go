@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A follower that has a snapshot at index S has no entries up to S, and raft 1.7.3 forgets that it knows
+// A follower that has a snapshot at index S has no entries up to S, and raft 1.8.0 forgets that it knows
 // them. An append that begins at or before S, which a leader resends after a lost response, is refused
 // because its previous entry is missing. The leader then sends a snapshot, perhaps an older one. The follower
 // installs it over a newer state and deletes its whole log, including entries that it has acknowledged, but
@@ -23,7 +23,7 @@ import (
 type entryID struct{ index, term uint64 }
 
 // staleRequestFilter sits between the transport and raft. It trims appends that overlap this node's snapshot,
-// and acknowledges snapshots that the node does not need, because raft 1.7.3 mishandles both.
+// and acknowledges snapshots that the node does not need, because raft 1.8.0 mishandles both.
 type staleRequestFilter struct {
 	snapshotEnd func() *entryID // the last entry of the newest snapshot on disk, or nil
 	applied     func() uint64

@@ -8,7 +8,6 @@ import (
 
 	"github.com/mqcluster/mqcluster/cluster/raftlog"
 	"github.com/mqcluster/mqcluster/cluster/snapshot"
-	"github.com/mqcluster/mqcluster/fsm"
 )
 
 // ErrDamaged means that the Raft log or a snapshot on disk is not what was written.
@@ -58,9 +57,6 @@ func (c *Consensus) openStorage() (*Storage, error) {
 		last, _ := db.LastIndex() // It is only logged, and the next read reports a failure.
 		c.log.Warn("discarded the last write to the Raft log, because its segment is incomplete: this is expected after a crash, and otherwise means that the file was damaged",
 			"entries", db.DroppedEntries, "last_index", last)
-	}
-	if t := c.deps.Tables; t != nil {
-		db.UseSegments = func() bool { return t.Reached() >= fsm.LevelLarge }
 	}
 	if storage.Snapshots == nil {
 		if err := c.snaps.openDisk(db); err != nil {

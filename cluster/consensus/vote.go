@@ -8,7 +8,7 @@ import (
 
 // admitCandidate lets raft consider a candidate that is not a voter in this node's configuration. That
 // configuration may be out of date if the candidate's log is ahead, and the Raft thesis (4.1) requires a vote
-// then. Raft 1.7.3 refuses it, so that a quorum can stay without a leader for ever.
+// then. Raft 1.8.0 refuses it, so that a quorum can stay without a leader for ever.
 //
 // The request's ID is therefore replaced by that of a known voter. Raft uses the ID for this check only, and
 // records the vote by the candidate's address.

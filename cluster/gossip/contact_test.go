@@ -51,22 +51,7 @@ func TestRestartIsNoticedAcrossABrokenLink(t *testing.T) {
 	})
 }
 
-func TestDigestsCrossABrokenLinkDuringAnUpgrade(t *testing.T) {
-	for name, upgraded := range map[string][]string{"an older node is the way around": {"a", "b"}, "both ends are older": {"c"}} {
-		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T, p *park) {
-				p.upgraded = upgraded
-				restartBehindABrokenLink(t, p, func(_ *Gossip, d Digest) {
-					within(t, 2*digestInterval+repairLimit, "a and b have each other's digest", func() bool {
-						return p.heard("a")["b"] == d && p.heard("b")["a"] == d
-					})
-				})
-			})
-		})
-	}
-}
-
-func TestWholeClusterOfOneVersionMakesNoContacts(t *testing.T) {
+func TestWholeClusterMakesNoContacts(t *testing.T) {
 	bubble(t, func(t *testing.T, p *park) {
 		a, _, _ := met(t, p)
 		if members := a.membersToContact(); len(members) > 0 {

@@ -16,7 +16,7 @@ type Digest struct {
 	_                    [12]byte // unused, but early versions require these bytes
 }
 
-// digestFormat is the first byte of an encoded digest. Later formats append fields, which older nodes skip.
+// digestFormat is the first byte of an encoded digest. A later format may append fields, which this one skips.
 const digestFormat = 1
 
 // digestSize is the encoded size of format 1, in bytes. memberlist allows up to 512.

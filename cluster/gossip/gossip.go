@@ -68,8 +68,6 @@ type Deps struct {
 	// OnRecord receives what other nodes announce, each time something newer than before. It must not block or keep body. If
 	// it returns an error, the record counts as malformed, and is not passed on.
 	OnRecord func(node string, body []byte) error
-	// HasOlderMembers reports whether a member may neither send records nor pass them on. It may be nil, and must not block.
-	HasOlderMembers func() bool
 }
 
 // Gossip is this node's memberlist instance. It is safe for concurrent use.
@@ -216,9 +214,9 @@ func (g *Gossip) MembersChanged() { wakeup.Signal(g.membersChanged) }
 // membersToContact returns the members that memberlist does not consider alive. Contacting them is needed at start-up, and
 // after a network partition, which memberlist never heals by itself.
 //
-// It adds the others while a lost broadcast would lose messages: if a missing member may be running behind a broken link, or if
-// digests are all that an older member passes on. memberlist's queue can overwrite a broadcast with another of the same length
-// (hashicorp/memberlist#263), and its own exchange would repair that only after minutes.
+// It adds the others while a lost broadcast would lose messages: a missing member may be running behind a broken link.
+// memberlist's queue can overwrite a broadcast with another of the same length (hashicorp/memberlist#263), and its own
+// exchange would repair that only after minutes.
 func (g *Gossip) membersToContact() (ids []string) {
 	alive := g.alivePeers()
 	for id := range g.transport.refreshMembers() {
@@ -226,7 +224,7 @@ func (g *Gossip) membersToContact() (ids []string) {
 			ids = append(ids, id)
 		}
 	}
-	if len(ids) > 0 || g.deps.HasOlderMembers != nil && g.deps.HasOlderMembers() {
+	if len(ids) > 0 {
 		return append(ids, alive...)
 	}
 	return nil

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"maps"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -24,8 +23,6 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 type park struct {
 	t     *testing.T
 	bytes atomic.Int64 // sent by anybody
-	// upgraded lists the nodes whose Deps.HasOlderMembers returns true. It is set before they are opened.
-	upgraded []string
 
 	mu      sync.Mutex
 	nodes   map[string]*Gossip
@@ -73,8 +70,7 @@ func (p *park) open(id string) *Gossip {
 			defer p.mu.Unlock()
 			p.told[id][node] = d
 		},
-		Incarnation:     func() uint64 { return incarnation },
-		HasOlderMembers: func() bool { return slices.Contains(p.upgraded, id) },
+		Incarnation: func() uint64 { return incarnation },
 		OnRecord: func(node string, body []byte) error {
 			if string(body) == "malformed" {
 				return errors.ErrUnsupported

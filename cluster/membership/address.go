@@ -85,7 +85,7 @@ func (g *Manager) ContactPeers(ctx context.Context) {
 
 // fetchPeerIPs asks the other members from which IP addresses their peers connect. Two nodes that restart in
 // turn may each resolve the other's name to its old address, and a rolling update would then lose the quorum
-// when it stops the third. It is best effort: DNS catches up anyway, and older versions do not respond.
+// when it stops the third. It is best effort: DNS catches up anyway.
 func (g *Manager) fetchPeerIPs(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, contactTimeout)
 	defer cancel()

@@ -34,20 +34,15 @@ type JoinRequest struct {
 	// ServingOnly requests that the node never become a voter.
 	ServingOnly bool   `json:"serving_only,omitempty"`
 	CSR         []byte `json:"csr"` // DER
-	// Level is the feature level that the node supports. A member below fsm.LevelJoining refuses the field.
+	// Level is the feature level that the node supports.
 	Level uint32 `json:"level,omitempty"`
 	// Witness requests that the node vote without serving clients.
 	Witness bool `json:"witness,omitempty"`
 }
 
-// memberPut returns the command that adds the joining node. It includes the node's feature level if all
-// members support that field, because a member without a level lowers the cluster to the first level.
-func (g *Manager) memberPut(req JoinRequest) *logpb.MemberPut {
-	put := &logpb.MemberPut{Node: req.Node, Store: req.Store, Address: req.Address, ServingOnly: req.ServingOnly, Level: req.Level}
-	if g.cluster.CheckLevel(&logpb.Item{Kind: &logpb.Item_MemberPut{MemberPut: put}}) != nil {
-		put.Level = 0
-	}
-	return put
+// memberPut returns the command that adds the joining node.
+func (r JoinRequest) memberPut() *logpb.MemberPut {
+	return &logpb.MemberPut{Node: r.Node, Store: r.Store, Address: r.Address, ServingOnly: r.ServingOnly, Level: r.Level}
 }
 
 // JoinResponse gives an admitted node its certificate, the cluster's identity and the members' addresses.
@@ -93,7 +88,7 @@ func (g *Manager) handleJoin(ctx context.Context, req JoinRequest) (JoinResponse
 	return out, nil
 }
 
-// validateJoin returns the CSR's key if the request is well formed and every member can apply it.
+// validateJoin returns the CSR's key if the request is well formed and the node is not too old for the cluster.
 func (g *Manager) validateJoin(req JoinRequest) (crypto.PublicKey, error) {
 	pub, err := mtls.RequestKey(req.CSR)
 	if err != nil {
@@ -102,15 +97,7 @@ func (g *Manager) validateJoin(req JoinRequest) (crypto.PublicKey, error) {
 	if _, _, err := net.SplitHostPort(req.Address); err != nil || req.Store == "" || req.Node == "" {
 		return nil, fault.Errorf(fault.Invalid, "the node ID or store ID is missing, or the mesh address %q is not host:port: set node.id and mesh.advertise", req.Address)
 	}
-	if err := g.store.CheckNodeLevel(req.Level); err != nil {
-		return nil, err
-	}
-	if req.Witness {
-		if err := g.cluster.CheckLevel(placeCommand(&logpb.MemberPlace{Witness: true})); err != nil {
-			return nil, err
-		}
-	}
-	return pub, g.cluster.CheckLevel(&logpb.Item{Kind: &logpb.Item_MemberPut{MemberPut: g.memberPut(req)}})
+	return pub, g.store.CheckNodeLevel(req.Level)
 }
 
 // admitWithToken spends one use of the join token for the request's key, and then calls admitNode. The join
@@ -148,7 +135,7 @@ func (g *Manager) admitNode(ctx context.Context, req JoinRequest, by *logpb.By) 
 	if err != nil {
 		return JoinResponse{}, err
 	}
-	put := g.memberPut(req)
+	put := req.memberPut()
 	if err := g.cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_MemberPut{MemberPut: put}, By: by}); err != nil {
 		return JoinResponse{}, err
 	}

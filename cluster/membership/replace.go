@@ -102,7 +102,7 @@ func (g *Manager) replaceMember(ctx context.Context, req JoinRequest) error {
 		return nil // admitNode overwrites the member's record
 	}
 	// The new member is added first, so that an attempt that fails between the two commands can be repeated.
-	put := g.memberPut(req)
+	put := req.memberPut()
 	if err := g.cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_MemberPut{MemberPut: put}}); err != nil {
 		return err
 	}

@@ -259,9 +259,6 @@ func (g *Manager) handleMemberCheck(ctx context.Context, secret string, r Member
 		return MemberCheckResponse{Removed: true}, nil
 	}
 	by := g.cluster.AuditInfo(SecretActor(secret), "join", r.Node, "started with the data directory of a former member (store "+r.Store+")")
-	if by == nil {
-		return MemberCheckResponse{}, errors.New("not every node has been upgraded")
-	}
 	err := g.cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_AuditPut{AuditPut: &logpb.AuditPut{By: by}}})
 	if err != nil || !removed() {
 		return MemberCheckResponse{}, err

@@ -17,7 +17,6 @@ const defaultWitnessZone = "witness"
 func (g *Manager) IsWitness() bool { return g.witness }
 
 // RecordZone is the periodic task with which a node keeps its zone, and whether it is a witness, in its member record.
-// During an upgrade it waits until every member supports them.
 func (g *Manager) RecordZone(ctx context.Context) {
 	own, zone := g.cluster.Member(g.cluster.Node()), strings.ToLower(g.cfg().Node.Zone)
 	if g.witness {
@@ -26,17 +25,10 @@ func (g *Manager) RecordZone(ctx context.Context) {
 	if own.GetStore() != g.storeID || own.Zone == zone && own.Witness == g.witness || !g.consensus.HasLease() {
 		return
 	}
-	place := placeCommand(&logpb.MemberPlace{Node: own.Node, Store: own.Store, Zone: zone, Witness: g.witness})
-	if g.cluster.CheckLevel(place) != nil {
-		return
-	}
-	if err := g.cluster.Propose(ctx, place); err != nil {
+	place := &logpb.MemberPlace{Node: own.Node, Store: own.Store, Zone: zone, Witness: g.witness}
+	if err := g.cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_MemberPlace{MemberPlace: place}}); err != nil {
 		g.log.Debug("failed to record the node's zone; will retry", "err", err)
 	}
-}
-
-func placeCommand(place *logpb.MemberPlace) *logpb.Item {
-	return &logpb.Item{Kind: &logpb.Item_MemberPlace{MemberPlace: place}}
 }
 
 // votersByZone counts the voters in each zone. The members without a zone count as one zone.

@@ -73,7 +73,7 @@ func (m *Mesh) serveConn(raw net.Conn, slot *connSlot) {
 // members cause those behind a bad link, or while this node is paused. Neither does one from the address of a member.
 func (m *Mesh) isStranger(host string, err error) bool {
 	_, isNetworkError := errors.AsType[*net.OpError](err) // That includes the peer's refusal of this node's certificate.
-	if isNetworkError || slices.ContainsFunc(unfinishedHandshakes, func(e error) bool { return errors.Is(err, e) }) {
+	if isNetworkError || errors.Is(err, errOtherRelease) || slices.ContainsFunc(unfinishedHandshakes, func(e error) bool { return errors.Is(err, e) }) {
 		return false
 	}
 	m.mu.Lock()
@@ -108,14 +108,12 @@ func (m *Mesh) serverHandshake(raw net.Conn, slot *connSlot) (*Conn, Handler, er
 		return nil, nil, fmt.Errorf("handshake: %w", err)
 	}
 	state := tc.ConnectionState()
-	proto := state.NegotiatedProtocol
-	h, ok := m.handlers[proto]
-	if !ok {
-		return nil, nil, errNoProtocol
+	proto, err := m.protocolOf(state.NegotiatedProtocol)
+	if err != nil {
+		return nil, nil, err
 	}
 	peer := ""
 	if proto != ProtoJoin {
-		var err error
 		if peer, err = m.deps.TLS.Peer(state); err != nil {
 			return nil, nil, fmt.Errorf("peer's certificate: %w", err)
 		}
@@ -138,7 +136,7 @@ func (m *Mesh) serverHandshake(raw net.Conn, slot *connSlot) (*Conn, Handler, er
 	if peer != "" {
 		slot.release()
 	}
-	return c, h, nil
+	return c, m.handlers[proto], nil
 }
 
 // errNoClientHello means that the peer closed before the TLS handshake, as doctor's port probe does.
@@ -152,9 +150,9 @@ func (m *Mesh) serverConfig(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	if len(hello.SupportedProtos) != 1 {
 		return nil, errNoProtocol
 	}
-	proto := hello.SupportedProtos[0]
-	if _, ok := m.handlers[proto]; !ok {
-		return nil, errNoProtocol
+	proto, err := m.protocolOf(hello.SupportedProtos[0])
+	if err != nil {
+		return nil, err
 	}
 	base := m.deps.TLS.Server()
 	if base != nil && base.GetConfigForClient != nil {
@@ -171,7 +169,7 @@ func (m *Mesh) serverConfig(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	}
 	cfg := base.Clone()
 	cfg.GetConfigForClient = nil
-	cfg.NextProtos = []string{proto}
+	cfg.NextProtos = hello.SupportedProtos
 	cfg.MinVersion = tls.VersionTLS13
 	// A resumed session would skip the check for a revoked certificate.
 	cfg.SessionTicketsDisabled = true

@@ -28,8 +28,9 @@ func (m *Mesh) DialAddr(ctx context.Context, addr, peer, proto string) (net.Conn
 	return c, nil
 }
 
-// dial makes one attempt to connect to addr, completes the TLS handshake, and checks that the node is peer.
-func (m *Mesh) dial(ctx context.Context, addr, peer, proto string) (*Conn, error) {
+// dialName makes one attempt to connect to addr, completes the TLS handshake with the ALPN name given, and checks
+// that the node is peer.
+func (m *Mesh) dialName(ctx context.Context, addr, peer, proto, name string) (*Conn, error) {
 	if m.ctx.Err() != nil {
 		return nil, ErrClosed
 	}
@@ -42,7 +43,7 @@ func (m *Mesh) dial(ctx context.Context, addr, peer, proto string) (*Conn, error
 		return nil, fmt.Errorf("this node has no certificate for the mesh")
 	}
 	cfg := base.Clone()
-	cfg.NextProtos = []string{proto}
+	cfg.NextProtos = []string{name}
 	cfg.MinVersion = tls.VersionTLS13
 	cfg.ClientSessionCache = nil
 
@@ -56,7 +57,7 @@ func (m *Mesh) dial(ctx context.Context, addr, peer, proto string) (*Conn, error
 		return nil, fmt.Errorf("handshake: %w", err)
 	}
 	c := &Conn{Conn: tc, mesh: m, raw: raw, peer: peer, proto: proto}
-	if err := m.verifyPeerAndProto(tc.ConnectionState(), peer, proto); err != nil {
+	if err := m.verifyPeerAndProto(tc.ConnectionState(), peer, name); err != nil {
 		c.abort()
 		return nil, err
 	}

@@ -60,6 +60,8 @@ type TLS interface {
 type Config struct {
 	// Node is this node's ID.
 	Node string
+	// Level is the feature level that this node supports. See ReleaseName.
+	Level uint32
 	// Listen is the address to bind, as host:port. Port 0 selects a free port.
 	Listen string
 	// HandshakeTimeout limits the TLS handshake of an incoming connection. The default is 5 s.
@@ -96,6 +98,9 @@ type Deps struct {
 	Problems *problems.Registry
 	// Addresses returns the mesh address (host:port) of a node.
 	Addresses func(node string) (addr string, ok bool)
+	// SameReleaseOnly reports whether a new connection of a protocol needs a peer of the same Config.Level. It may be
+	// nil, and must not block.
+	SameReleaseOnly func(proto string) bool
 	// Dial and Listen let tests replace the network, for example to partition it. If nil, TCP is used.
 	Dial   func(ctx context.Context, network, addr string) (net.Conn, error)
 	Listen func(ctx context.Context, network, addr string) (net.Listener, error)
@@ -138,6 +143,9 @@ func Open(ctx context.Context, cfg Config, deps Deps) (*Mesh, error) {
 	cfg.setDefaults()
 	if deps.Logger == nil {
 		deps.Logger = slog.New(slog.DiscardHandler)
+	}
+	if deps.SameReleaseOnly == nil {
+		deps.SameReleaseOnly = func(string) bool { return false }
 	}
 	keepAlive := net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 3 * time.Second, Count: 3}
 	if deps.Dial == nil {

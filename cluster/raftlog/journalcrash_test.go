@@ -212,7 +212,7 @@ func TestPowerCutDuringRecovery(t *testing.T) {
 			return 0, want
 		},
 		"dropping a prefix and an interrupted append": func(t *testing.T, dir string) (uint64, []*raft.Log) {
-			s := openSegmentedLog(t, t.TempDir())
+			s := openTestLog(t, t.TempDir())
 			want := appendEach(t, s, nil, 1, 3, testJournal)
 			copyFiles(t, dir, s.segments.dir, "*")
 			noError(t, s.Close(), os.Remove(filepath.Join(dir, "segment-0")), os.Truncate(filepath.Join(dir, "segment-2"), 0))
@@ -290,7 +290,6 @@ func (m *logModel) runUntilPowerCut(t *testing.T, rng *rand.Rand, dir string) {
 	disk := &failingDisk{rng: rng, writes: 1000}
 	s, err := Open(disk, dir, testJournal, 0)
 	noError(t, err)
-	s.UseSegments = func() bool { return true }
 	disk.writes, disk.commitLast = rng.IntN(60), true
 	for err == nil {
 		log := m.acknowledged

@@ -249,7 +249,7 @@ func TestOlderRaftDB(t *testing.T) {
 // The log has entries 1 to 12 in raft.db, and 13 to 15 in the segments 0 to 2.
 func TestDamageThatTheSnapshotCovers(t *testing.T) {
 	dir := t.TempDir()
-	s := openSegmentedLog(t, dir)
+	s := openTestLog(t, dir)
 	log := appendEach(t, s, nil, 1, 12, 1500)
 	noError(t, s.Flush())
 	log = appendEach(t, s, log, 1, 3, testJournal)

@@ -158,7 +158,7 @@ func (r *readOnlyLog) GetLog(index uint64, l *raft.Log) error {
 
 func newStore(db *checksumStore, dir string) *Store {
 	return &Store{
-		segments: &segmentSet{dir: dir}, UseSegments: func() bool { return false },
+		segments:      &segmentSet{dir: dir},
 		checksumStore: db, guardWrite: func(_ string, f func() error) error { return f() },
 		hasPending: make(chan struct{}, 1), flushNow: make(chan struct{}, 1), quit: make(chan struct{}),
 	}

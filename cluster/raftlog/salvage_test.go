@@ -14,7 +14,7 @@ import (
 func TestSalvageReadsWhatTheDamageSpares(t *testing.T) {
 	logs := sizedLogs(1, 1, testJournal, 9000, testJournal, 9000, testJournal)
 	source := t.TempDir()
-	s := openSegmentedLog(t, source)
+	s := openTestLog(t, source)
 	defer s.Close()
 	noError(t, s.StoreLog(logs[0]), s.StoreLog(logs[1]), s.Flush(), s.StoreLog(logs[2]), s.StoreLog(logs[3]), s.StoreLog(logs[4]))
 	for _, tt := range []struct {

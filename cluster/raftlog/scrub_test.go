@@ -51,7 +51,7 @@ func TestScrubFindsDamage(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			s := openSegmentedLog(t, dir)
+			s := openTestLog(t, dir)
 			defer func() { _ = s.Close() }()
 			noError(t, s.Set(KeyVoteCand, []byte("candidate")), s.StoreLogs(log[:201]), s.StoreLogs(log[201:]))
 			steps := 0
@@ -78,7 +78,7 @@ func TestScrubFindsDamage(t *testing.T) {
 
 // step changes the log, which it could not if scrub held a lock. In the end it truncates the mapped file.
 func TestScrubBetweenSteps(t *testing.T) {
-	s := openSegmentedLog(t, t.TempDir())
+	s := openTestLog(t, t.TempDir())
 	defer func() { _ = s.Close() }()
 	appendEach(t, s, nil, 1, 6, minLargeEntrySize)
 	errStop := errors.New("stop")
@@ -96,7 +96,7 @@ func TestScrubBetweenSteps(t *testing.T) {
 }
 
 func TestScrubBesideWrites(t *testing.T) {
-	s := openSegmentedLog(t, t.TempDir())
+	s := openTestLog(t, t.TempDir())
 	defer func() { noError(t, s.Close()) }()
 	var wg sync.WaitGroup
 	var done atomic.Bool

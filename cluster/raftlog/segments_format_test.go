@@ -12,7 +12,7 @@ func TestReadsTheLogOfLevel19(t *testing.T) {
 	want := sizedLogs(1, 1, 100, minLargeEntrySize, minLargeEntrySize+1, 100)
 	if _, err := os.Stat(stored); os.IsNotExist(err) && os.Getenv("UPDATE_GOLDEN") != "" {
 		dir := t.TempDir()
-		s := openSegmentedLog(t, dir)
+		s := openTestLog(t, dir)
 		noError(t, s.StoreLogs(want[:2]), s.Flush(), s.StoreLogs(want[2:]), os.CopyFS(stored, os.DirFS(dir)), s.Close())
 	}
 	dir := t.TempDir()

@@ -15,13 +15,6 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func openSegmentedLog(t *testing.T, dir string) *Store {
-	t.Helper()
-	s := openTestLog(t, dir)
-	s.UseSegments = func() bool { return true }
-	return s
-}
-
 // sizedLogs makes entries from index on, whose data depends on index and term.
 func sizedLogs(index, term uint64, sizes ...int) (out []*raft.Log) {
 	for _, size := range sizes {
@@ -87,7 +80,7 @@ func wantDamage(t *testing.T, what, dir string) {
 func TestSegmentsMatchAModel(t *testing.T) {
 	rng := rand.New(rand.NewPCG(19, 19))
 	dir := t.TempDir()
-	s := openSegmentedLog(t, dir)
+	s := openTestLog(t, dir)
 	defer func() { _ = s.Close() }()
 	var model []*raft.Log
 	next := uint64(1)
@@ -109,7 +102,7 @@ func TestSegmentsMatchAModel(t *testing.T) {
 		case n < 8:
 			dir = crashed(t, dir)
 			noError(t, s.Close())
-			s = openSegmentedLog(t, dir)
+			s = openTestLog(t, dir)
 		default:
 			sizes := make([]int, 1+rng.IntN(4))
 			for i := range sizes {
@@ -143,7 +136,7 @@ func TestInterruptedAppendToASegment(t *testing.T) {
 	for name, earlier := range map[string]int{"to the same segment": minLargeEntrySize, "to a new segment": testJournal} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			s := openSegmentedLog(t, dir)
+			s := openTestLog(t, dir)
 			defer func() { _ = s.Close() }()
 			old, added := sizedLogs(1, 1, 10, earlier), sizedLogs(3, 1, 10, minLargeEntrySize, minLargeEntrySize+1, 10)
 			noError(t, s.StoreLogs(old))
@@ -163,7 +156,7 @@ func TestInterruptedAppendToASegment(t *testing.T) {
 				to := crashed(t, dir)
 				noError(t, os.WriteFile(filepath.Join(to, file), b, 0o600))
 				// The dropped entries stay dropped when others take their place.
-				again := openSegmentedLog(t, crashed(t, to))
+				again := openTestLog(t, crashed(t, to))
 				if again.DroppedEntries != len(added) {
 					t.Errorf("torn segment %d: %d entries are reported as dropped, want %d", i, again.DroppedEntries, len(added))
 				}
@@ -189,7 +182,7 @@ func TestInterruptedAppendToASegment(t *testing.T) {
 // the journal, and a newer, empty record in the other.
 func TestCrashWhileDroppingAnInterruptedAppend(t *testing.T) {
 	dir := t.TempDir()
-	s := openSegmentedLog(t, dir)
+	s := openTestLog(t, dir)
 	defer func() { _ = s.Close() }()
 	old := sizedLogs(1, 1, testJournal)
 	noError(t, s.StoreLogs(old), s.StoreLogs(sizedLogs(2, 1, minLargeEntrySize)))
@@ -211,7 +204,7 @@ func TestCrashBeforeSegmentsAreRemoved(t *testing.T) {
 		left        []*raft.Log
 	}{{1, 2, logs[2:]}, {2, 3, logs[:1]}, {1, 3, nil}} {
 		dir := t.TempDir()
-		s := openSegmentedLog(t, dir)
+		s := openTestLog(t, dir)
 		noError(t, s.StoreLog(logs[0]), s.StoreLog(logs[1]), s.StoreLog(logs[2]))
 		before := crashed(t, dir)
 		noError(t, s.DeleteRange(tt.first, tt.last))
@@ -232,7 +225,7 @@ func TestCrashBeforeSegmentsAreRemoved(t *testing.T) {
 // without damage. Even its file cannot be missing.
 func TestDamagedSegment(t *testing.T) {
 	dir := t.TempDir()
-	s := openSegmentedLog(t, dir)
+	s := openTestLog(t, dir)
 	defer func() { _ = s.Close() }()
 	noError(t, s.StoreLogs(sizedLogs(1, 1, testJournal)), s.StoreLogs(sizedLogs(2, 1, testJournal)))
 	journalled := crashed(t, dir)
@@ -260,7 +253,7 @@ func TestDamagedSegment(t *testing.T) {
 // The journal record of a failed append is on disk, but must not reach raft.db.
 func TestFailedSegmentWrite(t *testing.T) {
 	dir := t.TempDir()
-	s := openSegmentedLog(t, dir)
+	s := openTestLog(t, dir)
 	old := sizedLogs(1, 1, minLargeEntrySize)
 	noError(t, s.StoreLogs(old), s.segments.file.Close())
 	if s.StoreLogs(sizedLogs(2, 1, minLargeEntrySize)) == nil || s.StoreLogs(sizedLogs(2, 1, 10)) == nil || s.Close() == nil {
@@ -271,7 +264,7 @@ func TestFailedSegmentWrite(t *testing.T) {
 
 // A reader finds an entry whole or not at all while its segment is being removed.
 func TestReadDuringTruncation(t *testing.T) {
-	s := openSegmentedLog(t, t.TempDir())
+	s := openTestLog(t, t.TempDir())
 	defer func() { _ = s.Close() }()
 	var wg sync.WaitGroup
 	var oldest atomic.Uint64

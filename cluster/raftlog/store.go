@@ -40,9 +40,6 @@ type Store struct {
 	*checksumStore
 	journal  *journal
 	segments *segmentSet
-	// UseSegments reports whether new entries may use segments, which rules out a downgrade.
-	// It may be replaced before the first write.
-	UseSegments func() bool
 	// DroppedEntries is the number of entries that Open discarded because their segment data was incomplete.
 	DroppedEntries int
 	// Repairs describes the damage that Open found and dropped or repaired. Torn writes are not damage. Each
@@ -143,7 +140,7 @@ func (s *Store) writeEntries(logs []*raft.Log) error {
 // durably writes that data. It first stores segmentsMark if necessary. If no entry goes to a segment,
 // writeData is nil.
 func (s *Store) prepareLargeEntries(logs []*raft.Log) (stored []*raft.Log, writeData func() error, err error) {
-	if !slices.ContainsFunc(logs, isLarge) || !s.hasSegmentsMark && !s.UseSegments() {
+	if !slices.ContainsFunc(logs, isLarge) {
 		return logs, nil, nil
 	}
 	if !s.hasSegmentsMark {

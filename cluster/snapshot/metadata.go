@@ -92,14 +92,11 @@ type checksummedMetadata struct {
 
 func crc32cTable() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
 
-// writeMetadata writes the snapshot's metadata, twice for a checkpoint. The files are durable on return.
+// writeMetadata writes the snapshot's metadata twice. The files are durable on return.
 func (p *diskSnapshot) writeMetadata() error {
 	b, err := json.Marshal(p.metadata)
 	if err != nil {
 		return err
-	}
-	if p.isArchive() {
-		return atomicfile.Write(filepath.Join(p.dir, archiveMeta), 0o600, b)
 	}
 	if b, err = json.Marshal(checksummedMetadata{crc32.Checksum(b, crc32cTable()), b}); err != nil {
 		return err

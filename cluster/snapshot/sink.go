@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"hash/crc64"
 	"io"
 	"os"
 	"path/filepath"
@@ -24,9 +23,8 @@ var errCancelled = errors.New("the snapshot was cancelled")
 // sink implements raft.SnapshotSink. It builds a snapshot in a temporary directory, either from a local
 // checkpoint (Link) or from a tar stream (Write).
 type sink struct {
-	store   *Store
-	snap    *diskSnapshot
-	archive bool
+	store *Store
+	snap  *diskSnapshot
 
 	pipe     *io.PipeWriter // nil before the first Write
 	consumed chan error
@@ -42,27 +40,18 @@ func (s *Store) Create(v raft.SnapshotVersion, index, term uint64, conf raft.Con
 	s.mu.Unlock()
 	p := &diskSnapshot{id: n, dir: filepath.Join(s.dir, n.String()+unfinishedSuffix)}
 	p.SnapshotMeta = raft.SnapshotMeta{Version: v, ID: n.String(), Index: index, Term: term, Configuration: conf, ConfigurationIndex: confIndex}
-	k := &sink{store: s, snap: p, archive: s.deps.UseArchive != nil && s.deps.UseArchive()}
-	dir := p.checkpointPath("")
-	if k.archive {
-		dir = p.dir
-	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := os.MkdirAll(p.checkpointPath(""), 0o700); err != nil {
 		return nil, fmt.Errorf("create a snapshot: %w", err)
 	}
-	return k, nil
+	return &sink{store: s, snap: p}, nil
 }
 
 // ID returns the ID of the snapshot that is being written.
 func (k *sink) ID() string { return k.snap.ID }
 
 // Link fills the snapshot with hard links to the files in dir, which must be synced and immutable. Only files
-// that the previous snapshot lacks are checksummed and passed to validate. Link returns errors.ErrUnsupported
-// if the caller must write a tar archive instead.
+// that the previous snapshot lacks are checksummed and passed to validate.
 func (k *sink) Link(dir string, validate func(path string) error) error {
-	if k.archive {
-		return errors.ErrUnsupported
-	}
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return err
@@ -114,17 +103,13 @@ func checksumFile(path string) (File, error) {
 	return File{filepath.Base(path), size, sum.Sum32()}, err
 }
 
-// Write takes the next bytes of a tar archive, which a goroutine extracts or stores as one file.
+// Write takes the next bytes of a tar archive, which a goroutine extracts.
 func (k *sink) Write(b []byte) (int, error) {
 	if k.pipe == nil {
-		consume := k.snap.extractArchive
-		if k.archive {
-			consume = k.snap.storeArchive
-		}
 		r, w := io.Pipe()
 		k.pipe, k.consumed = w, make(chan error, 1)
 		go func() {
-			err := consume(r)
+			err := k.snap.extractArchive(r)
 			_ = r.CloseWithError(err) // always nil
 			k.consumed <- err
 		}()
@@ -132,14 +117,6 @@ func (k *sink) Write(b []byte) (int, error) {
 	n, err := k.pipe.Write(b)
 	k.snap.Size += int64(n)
 	return n, err
-}
-
-// storeArchive saves the tar stream r as one file, the format of earlier versions, and records its checksum.
-func (p *diskSnapshot) storeArchive(r io.Reader) error {
-	sum := crc64.New(crc64.MakeTable(crc64.ECMA))
-	err := writeNewFileSynced(filepath.Join(p.dir, archiveFile), io.TeeReader(r, sum))
-	p.CRC = sum.Sum(nil)
-	return err
 }
 
 // extractArchive saves the files in the tar stream r as p's checkpoint, and records their checksums.
@@ -207,17 +184,15 @@ func (k *sink) finish(err error) error {
 // commit writes the metadata, durably renames the directory to its final name, and installs the snapshot.
 func (k *sink) commit() error {
 	p := k.snap
-	if !p.isArchive() {
-		// The tar reader accepts an archive that ends between two files.
-		size := archiveSize(p.Files)
-		if len(p.Files) == 0 || k.pipe != nil && p.Size != size {
-			return io.ErrUnexpectedEOF
-		}
-		p.Size = size
-		slices.SortFunc(p.Files, func(a, b File) int { return cmp.Compare(a.Name, b.Name) })
-		if err := atomicfile.SyncDir(p.checkpointPath("")); err != nil {
-			return err
-		}
+	// The tar reader accepts an archive that ends between two files.
+	size := archiveSize(p.Files)
+	if len(p.Files) == 0 || k.pipe != nil && p.Size != size {
+		return io.ErrUnexpectedEOF
+	}
+	p.Size = size
+	slices.SortFunc(p.Files, func(a, b File) int { return cmp.Compare(a.Name, b.Name) })
+	if err := atomicfile.SyncDir(p.checkpointPath("")); err != nil {
+		return err
 	}
 	if err := p.writeMetadata(); err != nil {
 		return err

@@ -29,9 +29,6 @@ const (
 // Deps holds the dependencies of a Store. All are optional.
 type Deps struct {
 	Logger *slog.Logger
-	// UseArchive reports whether the next snapshot is stored as one file, in the format of
-	// raft.FileSnapshotStore, which earlier versions can open.
-	UseArchive func() bool
 	// OnDamage is called once for a damaged snapshot, with the file that failed its check.
 	OnDamage func(path string, err error)
 	// RecordedIndex is the last Raft index of the snapshot whose metadata the caller keeps a copy of. If the

@@ -23,7 +23,6 @@ type rig struct {
 	*Store
 	t           *testing.T
 	base, state string
-	archive     bool
 	reported    []string // damaged files
 }
 
@@ -45,8 +44,7 @@ func (r *rig) check(err error) {
 
 func (r *rig) reopen() (err error) {
 	r.Store, err = Open(r.base, Deps{
-		UseArchive: func() bool { return r.archive },
-		OnDamage:   func(path string, _ error) { r.reported = append(r.reported, filepath.Base(path)) },
+		OnDamage: func(path string, _ error) { r.reported = append(r.reported, filepath.Base(path)) },
 	})
 	return err
 }
@@ -185,25 +183,24 @@ func TestOlderSnapshots(t *testing.T) {
 	r.check(r.Verify(t.Context(), 1<<30))
 }
 
-// Earlier versions use raft's own store.
-func TestArchivesAreCompatible(t *testing.T) {
-	r := newRig(t)
+// storeArchive leaves a snapshot in the format of the first releases, which used raft's own store.
+func (r *rig) storeArchive(index uint64, data []byte) {
 	old, err := raft.NewFileSnapshotStore(r.base, 2, io.Discard)
 	r.check(err)
 	_, trans := raft.NewInmemTransport("")
-	k, err := old.Create(1, 1, 1, members, 1, trans)
+	k, err := old.Create(1, index, 1, members, 1, trans)
 	r.check(err)
-	_, err = io.WriteString(k, "theirs")
+	_, err = k.Write(data)
 	r.check(errors.Join(err, k.Close(), r.reopen()))
+}
+
+func TestArchivesAreRead(t *testing.T) {
+	r := newRig(t)
+	r.storeArchive(1, []byte("theirs"))
+	r.check(r.Verify(t.Context(), 1<<30))
 	if got, err := send(r); string(got) != "theirs" {
 		t.Errorf("after an upgrade: %q, %v", got, err)
 	}
-	r.archive = true
-	r.check(errors.Join(r.receive(2, []byte("ours")), r.Verify(t.Context(), 1<<30)))
-	if got, err := send(old); string(got) != "ours" {
-		t.Errorf("after a downgrade: %q, %v", got, err)
-	}
-	r.archive = false
 	r.take(2)
 	if r.wantOnDisk(1); r.Info().Archive {
 		t.Error("the archive was not replaced")
@@ -221,8 +218,7 @@ func TestDamagedData(t *testing.T) {
 			r.take(2)
 		},
 		"archive": func(r *rig) {
-			r.archive = true
-			r.check(r.receive(2, make([]byte, 2*chunkSize)))
+			r.storeArchive(2, make([]byte, 2*chunkSize))
 			r.flip(archiveFile, 7)
 		},
 	} {

@@ -16,7 +16,7 @@ import (
 func (c *Change) Check(groups []api.DeviceGroup) api.LockoutReport {
 	var report api.LockoutReport
 	caused, existing := findings{}, findings{}
-	// Records tell who has a certificate only from release 0.5.0 on.
+	// A stored record may not say whether its device has a certificate.
 	certsKnown := slices.ContainsFunc(groups, func(g api.DeviceGroup) bool { return g.Profile == nil && g.HasCertificate })
 	var unrecorded []*api.DeviceGroup
 	repaired := map[*listener]bool{}

@@ -15,7 +15,7 @@ import (
 // isImported reports whether the devices have only connected to another broker so far. A missing user name may then be unknown.
 func isImported(g *api.DeviceGroup) bool { return g.Address == "" }
 
-// checkUnrecorded judges devices whose last login was at another broker, or before release 0.6.0. It assumes that they need
+// checkUnrecorded judges devices whose last login is not recorded, such as one at another broker. It assumes that they need
 // every listener that they can have used, and everything that it accepts today. A repaired listener, at which the change lets
 // recorded devices in again, is wrong today and tells nothing of what devices need.
 func (c *Change) checkUnrecorded(g *api.DeviceGroup, certsKnown bool, repaired map[*listener]bool) []obstacle {

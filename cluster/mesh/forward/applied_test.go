@@ -35,10 +35,6 @@ func TestAwaitApplied(t *testing.T) {
 		if took := time.Since(began); took != syncTimeout || value(t, a.metrics.syncTimeouts) != 1 || a.HasLatePeer() {
 			t.Errorf("a peer that lags: waited %v; late: %v", took, a.HasLatePeer())
 		}
-		a.deps.CanFlush = func() bool { return false }
-		if !closed(await(9)) {
-			t.Error("it waits for peers that know no barriers")
-		}
 	})
 }
 

@@ -103,9 +103,6 @@ func (b *barrierState) wakeWaiters() {
 // the call. It waits for flushTimeout at most, and not at all for a peer that has no stream or
 // is still behind since an earlier timeout.
 func (f *Forwarder) Flush(peers uint64) {
-	if !f.deps.CanFlush() {
-		return
-	}
 	type wait struct {
 		p *peer
 		n uint64
@@ -140,12 +137,8 @@ func (p *peer) awaitBarrier(n uint64, deadline time.Time) bool {
 
 // AwaitApplied waits until the peers have applied the Raft log up to index, for syncTimeout at most.
 // Like Flush, it skips a peer that is late. It sends each peer a message for no client, which the peer holds until
-// it has applied index, and then a barrier. Older versions therefore need no new frame. A peer that the stream does not
-// reach confirms through gossip.
+// it has applied index, and then a barrier. A peer that the stream does not reach confirms through gossip.
 func (f *Forwarder) AwaitApplied(index uint64) {
-	if !f.deps.CanFlush() {
-		return
-	}
 	f.routes.requireApplied(index)
 	synced := f.Synced()
 	const nobody = "\x00" // No client has this ID [MQTT-1.5.4-2].

@@ -96,17 +96,6 @@ func TestFlushSurvivesBrokenStreams(t *testing.T) {
 	}
 }
 
-// A released version breaks off a stream with a frame that it does not know.
-func TestNoBarrierForOlderPeers(t *testing.T) {
-	pair(t, Config{}, func(t *testing.T, a, b *end, _ *atomic.Uint64) {
-		a.deps.CanFlush = func() bool { return false }
-		a.send(messages("t", "p", 0, 1), 9, 0)
-		if !closed(a.flushing()) || b.peer("a").in.hold.items[0].barrier != 0 {
-			t.Error("a barrier was sent")
-		}
-	})
-}
-
 // A fast publisher fills the hold before this node has applied its earlier message.
 func TestFullHoldWaitsForTheLog(t *testing.T) {
 	pair(t, Config{MaxHeld: 3}, func(t *testing.T, a, b *end, _ *atomic.Uint64) {

@@ -126,7 +126,7 @@ func (f *Forwarder) updateDetour() {
 // mayLackFilters reports whether the peer may have filters that this node's copy lacks. f.linkMu is held.
 func (p *peer) mayLackFilters() bool {
 	have, digest, record := p.copyState(), p.link.digest.Load(), p.link.record
-	// The digest is all that comes from an older peer, or through one.
+	// The digest may be all that has arrived from the peer.
 	if digest != nil && digest.hash != have.hash && (digest.logID != have.logID || digest.version >= have.version) {
 		return true
 	}

@@ -86,11 +86,6 @@ type Deps struct {
 	// MustHold reports whether no message may be delivered, however long it has waited, because this node lacks a change
 	// that may forbid it. It can end only when Applied grows. nil means never.
 	MustHold func() bool
-	// CanSendAsOf reports whether every peer understands frames that include the sender's applied Raft index. Early
-	// versions do not. If it is nil, they all do.
-	CanSendAsOf func() bool
-	// CanFlush reports whether every peer understands the barrier frames of Flush. If it is nil, they all do.
-	CanFlush func() bool
 	// Incarnation returns the number of a node's current run, or 0 if the node is not known to be running. nil means 0.
 	// It must not block.
 	Incarnation func(node string) uint64
@@ -148,12 +143,6 @@ func Open(_ context.Context, cfg Config, deps Deps) (*Forwarder, error) {
 	}
 	if deps.Applied == nil {
 		deps.Applied = func() uint64 { return ^uint64(0) }
-	}
-	if deps.CanSendAsOf == nil {
-		deps.CanSendAsOf = func() bool { return true }
-	}
-	if deps.CanFlush == nil {
-		deps.CanFlush = func() bool { return true }
 	}
 	if deps.Incarnation == nil {
 		deps.Incarnation = func(string) uint64 { return 0 }
@@ -245,7 +234,7 @@ func (f *Forwarder) Forward(from Sender, msgs []*session.Message, peers []uint64
 			b.add(m, peers[i])
 		}
 	}
-	f.dispatch(from, b, raftIndexes{index, asOf, f.deps.CanSendAsOf()})
+	f.dispatch(from, b, raftIndexes{index, asOf, true})
 }
 
 // ForwardTo queues m for the chosen client of a shared subscription on one node, which delivers it once it

@@ -125,7 +125,7 @@ type recordDraft struct {
 	asks, asksUnresponsive bool
 }
 
-// addPeer adds a peer if it is running and takes part in the exchange, which older versions do not.
+// addPeer adds a peer if it is running, and its own record has arrived.
 func (d *recordDraft) addPeer(p *peer) {
 	l, isDown := &p.link, !p.isStreamWorking()
 	if isDown && l.incarnation != 0 {

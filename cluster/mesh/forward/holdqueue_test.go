@@ -119,36 +119,29 @@ func TestHoldSeesWhatWasAppliedWhileItWasFilled(t *testing.T) {
 	})
 }
 
-// A peer learns what the sender had applied, unless there are peers that would not
-// understand it.
+// A peer learns what the sender had applied.
 func TestMessagesSayWhatWasApplied(t *testing.T) {
-	for _, later := range []bool{true, false} {
-		synctest.Test(t, func(t *testing.T) {
-			w := newWires()
-			defer w.shut(t)
-			a := w.node(t, Config{Node: "a"}, nil)
-			a.deps.CanSendAsOf = func() bool { return later }
-			b := w.node(t, Config{Node: "b"}, nil)
-			a.SetPeers([]string{"a", "b"})
-			b.SetPeers([]string{"a", "b"})
-			synctest.Wait()
-			b.AddFilter("t")
-			synctest.Wait()
-			a.send(messages("t", "p", 0, 2), 3, 300)
-			synctest.Wait()
-			want := uint64(300)
-			if !later {
-				want = ^uint64(0)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWires()
+		defer w.shut(t)
+		a := w.node(t, Config{Node: "a"}, nil)
+		b := w.node(t, Config{Node: "b"}, nil)
+		a.SetPeers([]string{"a", "b"})
+		b.SetPeers([]string{"a", "b"})
+		synctest.Wait()
+		b.AddFilter("t")
+		synctest.Wait()
+		a.send(messages("t", "p", 0, 2), 3, 300)
+		synctest.Wait()
+		const want = 300
+		got := b.deliveries()
+		if len(got) != 2 {
+			t.Fatalf("%d messages came", len(got))
+		}
+		for _, d := range got {
+			if d.Index != 3 || d.AsOf != want {
+				t.Errorf("index %d, as of %d, want 3 and %d", d.Index, d.AsOf, want)
 			}
-			got := b.deliveries()
-			if len(got) != 2 {
-				t.Fatalf("%d messages came", len(got))
-			}
-			for _, d := range got {
-				if d.Index != 3 || d.AsOf != want {
-					t.Errorf("index %d, as of %d, want 3 and %d", d.Index, d.AsOf, want)
-				}
-			}
-		})
-	}
+		}
+	})
 }

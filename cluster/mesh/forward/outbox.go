@@ -75,7 +75,7 @@ func (b *batch) add(m *session.Message, mask uint64) {
 type raftIndexes struct {
 	index    uint64 // what the receiver must have applied before it delivers them
 	asOf     uint64 // what the sender had applied
-	sendAsOf bool   // every peer can decode asOf
+	sendAsOf bool   // false for a message to one client, which has no asOf
 }
 
 // appendFrameStart appends the header of a frame of messages, followed by the Raft indexes.
