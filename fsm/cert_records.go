@@ -12,8 +12,11 @@ import (
 	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
-// CertKindNode is the kind of the certificate with which a node proves its membership.
-const CertKindNode = "node"
+// These are the kinds of a node's own certificates: for the mesh, and for its listeners.
+const (
+	CertKindNode     = "node"
+	CertKindListener = "listener"
+)
 
 // certTable holds the records of the certificates that the cluster has signed or revoked, and enrols devices.
 type certTable struct {

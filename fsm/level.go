@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"google.golang.org/protobuf/proto"
+
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 )
@@ -44,7 +46,8 @@ const (
 // LevelOf returns the feature level that the cluster must have reached before a command may be proposed. A command or
 // field that a node of MinRelease does not know needs a case here, or that node would halt or diverge.
 //
-// Changes of the membership need no level, so that a cluster below MinLevel can get rid of a member that holds it back.
+// Changes of the membership need no level, so that a cluster below MinLevel can remove or replace a member that holds it
+// back. Neither does the empty command with which a backup checks that its node is up to date.
 func LevelOf(item *logpb.Item) uint32 {
 	switch k := item.Kind.(type) {
 	case *logpb.Item_MemberPut, *logpb.Item_MemberRemove, *logpb.Item_TokenSpend:
@@ -54,7 +57,11 @@ func LevelOf(item *logpb.Item) uint32 {
 			return 0
 		}
 	case *logpb.Item_CertPut:
-		if k.CertPut.GetKind() == CertKindNode {
+		if kind := k.CertPut.GetKind(); kind == CertKindNode || kind == CertKindListener {
+			return 0
+		}
+	case *logpb.Item_Progress:
+		if proto.Size(k.Progress) == 0 {
 			return 0
 		}
 	}

@@ -16,9 +16,12 @@ func TestOnlyMembershipNeedsNoLevel(t *testing.T) {
 		{Kind: &logpb.Item_MemberRemove{}, By: new(logpb.By)}: 0,
 		{Kind: &logpb.Item_TokenSpend{}}:                      0,
 		token(&logpb.TokenPut{}):                              0,
+		cert(CertKindListener):                                0,
+		{Kind: &logpb.Item_Progress{}}:                        0,
 		cert(CertKindNode):                                    0,
 
-		token(&logpb.TokenPut{Enrolment: new(logpb.Enrolment)}): MinLevel,
+		token(&logpb.TokenPut{Enrolment: new(logpb.Enrolment)}):                  MinLevel,
+		{Kind: &logpb.Item_Progress{Progress: &logpb.Progress{Recovered: true}}}: MinLevel,
 		cert("client"):                   MinLevel,
 		{Kind: &logpb.Item_Publish{}}:    MinLevel,
 		{Kind: &logpb.Item_UserPut{}}:    MinLevel,

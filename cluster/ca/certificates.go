@@ -23,7 +23,7 @@ import (
 const (
 	KindClient   = "client"
 	KindNode     = fsm.CertKindNode
-	KindListener = "listener"
+	KindListener = fsm.CertKindListener
 	KindUnknown  = fsm.CertUnknown
 )
 

@@ -100,14 +100,16 @@ func TestSizedLogMatchesItsStore(t *testing.T) {
 	}
 }
 
-// fillLog appends entries of 1 MiB to the log of a stopped node.
-func fillLog(t *testing.T, cfg Config, count int) (last uint64) {
+// fillLog appends so many MiB to the raft.db of a stopped node, in entries that are too small for segments.
+func fillLog(t *testing.T, cfg Config, size int) (last uint64) {
+	const entryBytes = 15 << 10
+	count := size * mib / entryBytes
 	log, err := raftlog.Open(nil, cfg.Dir, cfg.JournalBytes, 0)
 	noError(t, err)
 	var l raft.Log
 	last, err = log.LastIndex()
 	noError(t, err, log.GetLog(last, &l))
-	logs, data := make([]*raft.Log, count), make([]byte, mib)
+	logs, data := make([]*raft.Log, count), make([]byte, entryBytes)
 	for i := range logs {
 		logs[i] = &raft.Log{Index: l.Index + 1 + uint64(i), Term: l.Term, Type: raft.LogBarrier, Data: data}
 	}

@@ -58,11 +58,15 @@ func TestDamagedEntryAtRunTimeIsFatal(t *testing.T) {
 func TestDamagedSnapshot(t *testing.T) {
 	t.Parallel()
 	for name, damage := range map[string]func(dir string) error{
-		"its data":       func(dir string) error { return flip(filepath.Join(dir, "state.bin"), 10) },
-		"its braces":     func(dir string) error { return flip(filepath.Join(dir, "meta.json"), 0) },
-		"its index":      func(dir string) error { return replace(filepath.Join(dir, "meta.json"), `"Index":`, `"Index":1`) },
-		"its term":       func(dir string) error { return replace(filepath.Join(dir, "meta.json"), `"Term":`, `"Term":1`) },
-		"no description": func(dir string) error { return os.Remove(filepath.Join(dir, "meta.json")) },
+		"its data":   func(dir string) error { return flip(filepath.Join(dir, "files", "state"), 10) },
+		"its braces": func(dir string) error { return bothCopies(dir, func(path string) error { return flip(path, 0) }) },
+		"its index": func(dir string) error {
+			return bothCopies(dir, func(path string) error { return replace(path, `"Index":`, `"Index":1`) })
+		},
+		"its term": func(dir string) error {
+			return bothCopies(dir, func(path string) error { return replace(path, `"Term":`, `"Term":1`) })
+		},
+		"no description": func(dir string) error { return bothCopies(dir, os.Remove) },
 	} {
 		runVirtual(t, name, func(t *testing.T) {
 			c := newCluster(t, 1, func(cfg *Config) { cfg.TrailingLogs = 2 }) // the log cannot replace the snapshot
@@ -85,6 +89,11 @@ func TestDamagedSnapshot(t *testing.T) {
 			}
 		})
 	}
+}
+
+// bothCopies damages both files with the metadata of the snapshot in dir.
+func bothCopies(dir string, damage func(path string) error) error {
+	return errors.Join(damage(filepath.Join(dir, "checkpoint.json")), damage(filepath.Join(dir, "checkpoint-copy.json")))
 }
 
 func replace(path, old, new string) error {

@@ -26,9 +26,11 @@ func snapshotted(t *testing.T, nodes int) *cluster {
 }
 
 var snapshotFaults = map[string]func(t *testing.T, dir string){
-	"flipped bit": func(t *testing.T, dir string) { noError(t, flip(onlyFile(t, dir, "snapshots/*/state.bin"), 10)) },
-	"no metadata": func(t *testing.T, dir string) { noError(t, os.Truncate(onlyFile(t, dir, "snapshots/*/meta.json"), 0)) },
-	"missing":     func(t *testing.T, dir string) { noError(t, os.RemoveAll(filepath.Join(dir, "snapshots"))) },
+	"flipped bit": func(t *testing.T, dir string) { noError(t, flip(onlyFile(t, dir, "snapshots/*/files/state"), 10)) },
+	"no metadata": func(t *testing.T, dir string) {
+		noError(t, bothCopies(onlyFile(t, dir, "snapshots/*"), func(path string) error { return os.Truncate(path, 0) }))
+	},
+	"missing": func(t *testing.T, dir string) { noError(t, os.RemoveAll(filepath.Join(dir, "snapshots"))) },
 }
 
 // checkRecovered checks that every running node serves, and has applied the same items exactly once.

@@ -117,6 +117,7 @@ func TestOlderReleasesLostMember(t *testing.T) {
 			wantHeldBack(n, "this version: "+lost.ID+";")
 		}
 		left[0].RefusesCLI([]string{"setting", "set", "queue.max_messages", "4321"}, lost.ID, "upgrade every node first")
+		harness.NewVault(t).Take(left[0], "waiting.mqb")
 		left[0].CLI("leave", lost.ID, "--force")
 		for _, n := range left {
 			n.WaitReady(harness.Patience)

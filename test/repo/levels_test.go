@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/support/require"
@@ -55,6 +56,24 @@ func TestOnlyTheGuardsAskForTheMinimumLevel(t *testing.T) {
 		}
 		if found := comparison.FindString(read(t, s.path)); (found != "") != guards[s.path] {
 			t.Errorf("%s compares a feature level: %q; is a guard: %v", s.path, found, guards[s.path])
+		}
+	}
+}
+
+// The scripts and the chart cannot read the minimum from fsm, and so repeat it.
+func TestMinimumLevelCopies(t *testing.T) {
+	source := read(t, "fsm/level.go")
+	name := regexp.MustCompile(`MinLevel += (\w+)`).FindStringSubmatch(source)[1]
+	level := regexp.MustCompile(name + ` = (\d+)`).FindStringSubmatch(source)[1]
+	release := regexp.MustCompile(`MinRelease = "(.+)"`).FindStringSubmatch(source)[1]
+	for file, want := range map[string]string{
+		"deploy/terraform/modules/aws/operate.sh":      "-ge " + level + " ]",
+		"deploy/terraform/modules/local/local.sh":      "-ge " + level + " ]",
+		"deploy/terraform/roots/servers/host.sh":       "-ge " + level + " ]",
+		"deploy/helm/mqcluster/templates/_upgrade.tpl": `semverCompare "<` + release + `"`,
+	} {
+		if !strings.Contains(read(t, file), want) {
+			t.Errorf("%s does not contain %s", file, want)
 		}
 	}
 }
