@@ -14,6 +14,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/api/connector"
+	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
@@ -213,9 +214,7 @@ func (b *throttledBody) acquireSlot() error {
 		return nil
 	}
 	for b.s.largeBodies.TryAcquire(b.principal) != "" {
-		select {
-		case <-time.After(slotPollInterval):
-		case <-b.ctx.Done():
+		if !backoff.Sleep(b.ctx, slotPollInterval) {
 			return b.ctx.Err()
 		}
 	}

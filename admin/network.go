@@ -19,6 +19,7 @@ import (
 	"github.com/mqcluster/mqcluster/admin/httplimit"
 	"github.com/mqcluster/mqcluster/admin/web"
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/ratelimit"
 )
@@ -171,9 +172,7 @@ func (s *networkAPI) serveRoute(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	others := slots.InUse() - 1
-	select {
-	case <-time.After(slots.Stagger(p.LimitKey(), stagger)):
-	case <-r.Context().Done():
+	if !backoff.Sleep(r.Context(), slots.Stagger(p.LimitKey(), stagger)) {
 		return
 	}
 	body := &throttledBody{ReadCloser: r.Body, ctx: r.Context(), principal: p.LimitKey(), s: s}

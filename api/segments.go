@@ -1,6 +1,9 @@
 package api
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // HistoryFiles is the state of one node's history segment files.
 type HistoryFiles struct {
@@ -23,12 +26,7 @@ type HistoryVerification struct {
 
 // Intact reports whether every node was checked, and had every segment that fits on its disk.
 func (v HistoryVerification) Intact() bool {
-	for _, n := range v.Nodes {
-		if n.Error != "" || len(n.Damaged) > 0 || n.Missing > 0 {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(v.Nodes, func(n VerifiedSegments) bool { return n.Error != "" || len(n.Damaged) > 0 || n.Missing > 0 })
 }
 
 // VerifiedSegments is the result of checking one node's segment files.

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -137,52 +136,6 @@ func (b *Bans) rebuildIndexes() {
 		}
 	}
 	slices.SortFunc(b.prefixLengths, func(x, y int) int { return y - x }) // Address tries the narrowest first
-}
-
-// cloneKind returns a copy of b whose map for the given kind of ban may be modified. The others are shared.
-func (b *Bans) cloneKind(kind string) *Bans {
-	next := *b
-	switch kind {
-	case BanAddress:
-		next.networks = cloneBanMap(b.networks)
-	case BanUser:
-		next.users = cloneBanMap(b.users)
-	case BanClient:
-		next.clients = cloneBanMap(b.clients)
-	}
-	return &next
-}
-
-// cloneBanMap returns a writable copy of m. Unlike maps.Clone, it never returns nil.
-func cloneBanMap[K comparable](m map[K]Ban) map[K]Ban {
-	next := make(map[K]Ban, len(m)+1)
-	maps.Copy(next, m)
-	return next
-}
-
-// With returns a copy of the set that includes the ban, replacing any with the same kind and value.
-func (b *Bans) With(one Ban) *Bans {
-	next := b.cloneKind(one.Kind)
-	next.put(one)
-	next.rebuildIndexes()
-	return next
-}
-
-// Without returns a copy of the set without the ban of that kind and value.
-func (b *Bans) Without(kind, value string) *Bans {
-	next := b.cloneKind(kind)
-	switch kind {
-	case BanAddress:
-		if p, err := parseNetwork(value); err == nil {
-			delete(next.networks, p)
-		}
-	case BanUser:
-		delete(next.users, value)
-	case BanClient:
-		delete(next.clients, value)
-	}
-	next.rebuildIndexes()
-	return next
 }
 
 // Len returns the number of bans.

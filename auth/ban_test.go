@@ -47,28 +47,25 @@ func TestBans(t *testing.T) {
 			t.Errorf("%+v: %v", tt, err)
 		}
 	}
-	less := b.Without("address", "10.0.0.0/8").Without("user", "u")
-	if less.Check(netip.MustParseAddr("10.2.0.1"), "u", "x") != nil || less.Check(netip.MustParseAddr("10.1.0.1"), "", "") == nil {
-		t.Error("Without takes others away, or nothing")
-	}
-	if b.Len() != 5 || less.Len() != 3 || b.Check(home, "u", "") == nil {
-		t.Error("bans are changed in place")
+	if b.Len() != 5 {
+		t.Errorf("%d bans, want 5", b.Len())
 	}
 	none := new(auth.Bans)
-	if none.Check(home, "u", "c") != nil || none.With(one("user", "u")).Check(home, "u", "c") == nil || none.Len() != 0 {
-		t.Error("the zero value bans, or cannot be added to")
+	if none.Check(home, "u", "c") != nil || none.Len() != 0 {
+		t.Error("the zero value bans")
 	}
 }
 
 func TestAutomaticBanTakesNoAccessAway(t *testing.T) {
 	scanner := netip.MustParseAddr("192.0.2.7")
-	bans := auth.NewBans(slices.Values([]auth.Ban{
+	automatic := []auth.Ban{
 		{Kind: auth.BanAddress, Value: "192.0.2.7/32", Automatic: true}, {Kind: auth.BanClient, Value: "flapper", Automatic: true},
-	}))
+	}
+	bans := auth.NewBans(slices.Values(automatic))
 	if ban, ok := bans.Address(scanner); !ok || !ban.Automatic || bans.Check(scanner, "u", "flapper") != nil {
 		t.Errorf("ban %v, access: %v", ban, bans.Check(scanner, "u", "flapper"))
 	}
-	bans = bans.With(auth.Ban{Kind: auth.BanAddress, Value: "192.0.2.0/24"})
+	bans = auth.NewBans(slices.Values(append(automatic, auth.Ban{Kind: auth.BanAddress, Value: "192.0.2.0/24"})))
 	if ban, _ := bans.Address(scanner); ban.Automatic || bans.Check(scanner, "u", "flapper") == nil {
 		t.Error("an automatic ban hides an operator's")
 	}

@@ -37,9 +37,6 @@ func checkPlaceholderName(name string) error {
 	return fmt.Errorf("unknown placeholder %%{%.40s}: use %%u, %%c or one of %%{%s}", name, strings.Join(all, "}, %{"))
 }
 
-// Named reports whether the rule's filter has a placeholder of the form %{NAME}.
-func (r Rule) Named() bool { return strings.Contains(r.Filter, "%{") }
-
 // Levelled reports whether the rule's filter has %{user} or %{client}, which can expand to several topic
 // levels.
 func (r Rule) Levelled() bool {

@@ -34,9 +34,6 @@ const (
 	deliveryActions  = Subscribe | Receive
 )
 
-// Wide reports whether a is Publish, Subscribe or Both, the only actions that feature levels 1 and 2 support.
-func (a Action) Wide() bool { return a >= Publish && a <= Both }
-
 // Parts returns a with the Subscribe bit replaced by its two parts, Request and Receive.
 func (a Action) Parts() Action {
 	if a&Subscribe != 0 {

@@ -168,13 +168,9 @@ const recoverTimeout = 10 * time.Minute
 // keeps the node's Raft log and state. It removes the other members, revokes their certificates and
 // disconnects their sessions. A new generation ID keeps them out if they return. After a failure it can be
 // run again. Writes that the lost nodes acknowledged after the end of this node's Raft log are lost.
-func Recover(ctx context.Context, cfg config.Config, log *slog.Logger) (*Survivor, error) {
-	return RecoverBefore(ctx, cfg, 0, log)
-}
-
-// RecoverBefore is like Recover, but unless index is 0, it copies the data directory and then deletes the Raft log
-// entries from index on.
-func RecoverBefore(ctx context.Context, cfg config.Config, index uint64, log *slog.Logger) (*Survivor, error) {
+//
+// Unless index is 0, it first copies the data directory and then deletes the Raft log entries from index on.
+func Recover(ctx context.Context, cfg config.Config, index uint64, log *slog.Logger) (*Survivor, error) {
 	dir := datadir.Dir(cfg.DataDir)
 	if !dir.Initialised() && dir.CheckUnused() == nil {
 		return nil, fmt.Errorf("the data directory %s contains no node: specify the data directory of a surviving node", dir)
@@ -217,7 +213,7 @@ func RecoverBefore(ctx context.Context, cfg config.Config, index uint64, log *sl
 	if s.stateOnly {
 		err = replaceLog(ctx, cfg, m, log)
 	} else {
-		err = consensus.RecoverBefore(ConsensusConfig(cfg, m, ""), index)
+		err = consensus.Recover(ConsensusConfig(cfg, m, ""), index)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("rewrite the Raft configuration of node %s: %w", m.Node, err)

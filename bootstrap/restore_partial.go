@@ -136,8 +136,7 @@ func (w PartialRestore) addRetained(b *api.ImportBatch, m *session.Message, back
 		if left <= 0 {
 			return false
 		}
-		seconds := uint32((left + 999) / 1000)
-		out.Expiry = &seconds
+		out.Expiry = new(uint32((left + 999) / 1000))
 	}
 	b.Retained = append(b.Retained, out)
 	return true

@@ -390,11 +390,7 @@ func (b *Broker) connectedClients() []*client {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	b.n.visits.Add(uint64(len(b.clients)))
-	all := make([]*client, 0, len(b.clients))
-	for _, c := range b.clients {
-		all = append(all, c)
-	}
-	return all
+	return slices.AppendSeq(make([]*client, 0, len(b.clients)), maps.Values(b.clients))
 }
 
 // redirectCode returns the DISCONNECT reason code for clients that should connect to another node: Use

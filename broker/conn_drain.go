@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 )
 
@@ -63,10 +64,7 @@ func (b *Broker) drainClients(ctx context.Context, all []*client, rate int) erro
 		next = next.Add(pause)
 		// Pauses that are too short to sleep add up.
 		if wait := time.Until(next); wait >= 5*time.Millisecond {
-			select {
-			case <-ctx.Done():
-			case <-time.After(wait):
-			}
+			backoff.Sleep(ctx, wait)
 		}
 	}
 	for _, c := range all {

@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -150,9 +152,7 @@ func (s *replayIndex) list() (all []*historyReplay) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, set := range s.trie.Load().All() {
-		for p := range set {
-			all = append(all, p)
-		}
+		all = slices.AppendSeq(all, maps.Keys(set))
 	}
 	return all
 }

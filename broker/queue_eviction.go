@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/internal/problems"
+	"github.com/mqcluster/mqcluster/internal/wakeup"
 )
 
 // Slow-consumer eviction starts when the backlog exceeds evictStartEighths eighths of Config.MaxBacklog, and
@@ -29,10 +30,7 @@ func (b *Broker) isBacklogAbove(eighths int) bool {
 // evictIfNeeded wakes evictionLoop if the backlog is nearly full. It does not block.
 func (b *Broker) evictIfNeeded() {
 	if b.isBacklogAbove(evictStartEighths) {
-		select {
-		case b.backlog.nearlyFull <- struct{}{}:
-		default:
-		}
+		wakeup.Signal(b.backlog.nearlyFull)
 	}
 }
 

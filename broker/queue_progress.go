@@ -7,6 +7,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/wakeup"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
@@ -37,10 +38,7 @@ func (p *progressQueue) countLargePayload(m *session.Message) {
 
 // skipInterval makes progressLoop submit its next report without waiting for ProgressInterval. It does not block.
 func (p *progressQueue) skipInterval() {
-	select {
-	case p.early <- struct{}{}:
-	default:
-	}
+	wakeup.Signal(p.early)
 }
 
 // maxDisconnectRetries limits the disconnect records that wait for a retry. A node that collects more has
@@ -68,10 +66,7 @@ func (p *progressQueue) wakeForRetries() {
 }
 
 func (p *progressQueue) wakeLoop() {
-	select {
-	case p.wakeup <- struct{}{}:
-	default:
-	}
+	wakeup.Signal(p.wakeup)
 }
 
 // add includes c in the next progress report.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
@@ -198,10 +199,8 @@ func (b *Broker) beginTakeover(ctx context.Context, t Takeover) *pendingDisconne
 // awaitApplied waits until this node has applied the Raft log entry at index, or ctx ends.
 func (b *Broker) awaitApplied(ctx context.Context, index uint64) error {
 	for b.appliedIndex.Load() < index {
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, time.Millisecond) {
 			return ctx.Err()
-		case <-time.After(time.Millisecond):
 		}
 	}
 	return nil

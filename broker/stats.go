@@ -20,15 +20,12 @@ type counters struct {
 // subscriptions.
 type Stats struct {
 	Connected, ConnectedMax            int64
-	Connects, Refused, TakenOver       int64
+	Connects, Refused                  int64
 	Subscriptions, SharedSubscriptions int64
-	// Filters is the number of distinct topic filters.
-	Filters int64
 	// MessagesIn and MessagesOut are PUBLISH packets by QoS.
 	MessagesIn, MessagesOut [3]int64
 	BytesIn, BytesOut       int64
 	Dropped                 int64
-	Retained                int64 // retained messages sent to new subscriptions
 }
 
 // Stats returns the current statistics of this node.
@@ -36,10 +33,10 @@ func (b *Broker) Stats() Stats {
 	n := &b.n
 	s := Stats{
 		Connected: n.connected.Load(), ConnectedMax: n.peak.Load(),
-		Connects: n.connects.Load(), Refused: n.refused.Load(), TakenOver: n.takenOver.Load(),
+		Connects: n.connects.Load(), Refused: n.refused.Load(),
 		Subscriptions: n.subscriptions.Load(), SharedSubscriptions: n.sharedSubscriptions.Load(),
-		Filters: int64(b.trie.Load().Len()), BytesIn: n.bytesIn.Load(), BytesOut: n.bytesOut.Load(),
-		Dropped: b.m.drops.Load(), Retained: n.retained.Load(),
+		BytesIn: n.bytesIn.Load(), BytesOut: n.bytesOut.Load(),
+		Dropped: b.m.drops.Load(),
 	}
 	for q := range 3 {
 		s.MessagesIn[q], s.MessagesOut[q] = n.in[q].Load(), n.out[q].Load()

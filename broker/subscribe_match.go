@@ -185,8 +185,7 @@ func (b *Broker) matchTopic(m *topicMatch, topic string) []subscriber {
 	m.version, m.hasOne, m.one, m.more = v, n == 1, [1]subscriber{}, nil
 	switch {
 	case n > 1:
-		more := b.groupByClient(make([]subscriber, 0, n), entries)
-		m.more = &more
+		m.more = new(b.groupByClient(make([]subscriber, 0, n), entries))
 	case n == 1:
 		b.groupByClient(m.one[:0], entries)
 	}
@@ -221,8 +220,7 @@ func (b *Broker) groupByClient(out []subscriber, entries []*filterEntry) []subsc
 			t := &out[i]
 			switch {
 			case s.NoLocal && t.forOwn == nil:
-				own := t.all
-				t.forOwn = &own
+				t.forOwn = new(t.all)
 			case !s.NoLocal && t.forOwn != nil:
 				t.forOwn.add(s.Subscription, s.durable)
 			}

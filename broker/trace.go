@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
@@ -184,9 +185,7 @@ func (b *Broker) setTraces(all []*Trace) {
 // step or ctx ends. Only one goroutine may call it at a time.
 func (t *Trace) Read(ctx context.Context) (steps []Step, lost int) {
 	if wait := time.Until(t.nextReadAt); wait > 0 {
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, wait) {
 			return nil, 0
 		}
 	}

@@ -157,12 +157,3 @@ func Await(ctx context.Context, interval time.Duration, done func() bool) error 
 	}
 	return nil
 }
-
-// Pause sleeps for d, and reports false if ctx ends first.
-func Pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
-}

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api/connector"
-	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/dutycycle"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/playback"
@@ -88,7 +88,7 @@ var errAwaitsSegment = errors.New("waiting for a history segment from another no
 func (r *runner) awaitSegment(ctx context.Context) error {
 	r.status.withLock(func() { r.status.run.Problem, r.status.run.ProblemCode = describe(errAwaitsSegment) })
 	defer r.status.withLock(func() { r.status.run.Problem, r.status.run.ProblemCode = describe(r.status.partialProblem) })
-	cluster.Pause(ctx, minRetryDelay)
+	backoff.Sleep(ctx, minRetryDelay)
 	return ctx.Err()
 }
 

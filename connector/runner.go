@@ -9,7 +9,6 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/mqcluster/mqcluster/broker"
-	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/connector/bridge"
 	"github.com/mqcluster/mqcluster/connector/kafka"
 	"github.com/mqcluster/mqcluster/connector/postgres"
@@ -119,7 +118,7 @@ func (r *runner) connectWithRetry(ctx context.Context) link {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(r.stopping, cancel)()
-	for cluster.Pause(ctx, time.Until(r.retryAt)) {
+	for backoff.Sleep(ctx, time.Until(r.retryAt)) {
 		l, err := r.connectTarget(ctx)
 		if err == nil {
 			return l

@@ -275,10 +275,8 @@ func (a *applier) applyCommand(from owner, it *logpb.Item, topic *topics.Topic[t
 		a.delayed.applyDelayedPut(k.DelayedPut, &r)
 	case *logpb.Item_Claim:
 		a.claims++
-		a.connectionChanges++
 		a.applyClaim(from, k.Claim, &r)
 	case *logpb.Item_Release:
-		a.connectionChanges++
 		a.applyRelease(k.Release, nil, &r)
 	case *logpb.Item_Subscribe:
 		a.applySubscribe(k.Subscribe, &r)

@@ -52,9 +52,8 @@ type Result struct {
 
 // Claimed is the state of a session at the moment when a new connection acquires it with a Claim command.
 type Claimed struct {
-	Present     bool
-	Epoch       session.Pos // of this connection
-	Incarnation session.Pos
+	Present bool
+	Epoch   session.Pos // of this connection
 	// Logged reports whether this connection's subscriptions must go into the Raft log, because the session
 	// outlives the connection or already has some there.
 	Logged        bool

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
@@ -316,9 +317,7 @@ func (ht *historyTable) applyHistoryGap(c *logpb.HistoryGap) error {
 		return errSegmentGone()
 	}
 	why := GapReason(c.Reason)
-	if why == 0 {
-		why = GapLost
-	}
+	why = cmp.Or(why, GapLost)
 	ht.replaceWithGap(s, i, why)
 	return nil
 }

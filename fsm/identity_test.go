@@ -178,7 +178,7 @@ func TestAclVersions(t *testing.T) {
 	if n := r.store.state.objects.latestACLVersion() - before; n != 3 {
 		t.Errorf("four changes, of which one changed nothing, made %d versions", n)
 	}
-	acls, current := r.store.VersionedACLs()
+	acls, current := r.store.ACLs(), r.store.state.objects.latestACLVersion()
 	if len(acls) != 1 {
 		t.Errorf("there are ACLs %v", acls)
 	}

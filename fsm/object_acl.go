@@ -101,17 +101,6 @@ func (s *Store) Versions() []*logpb.AclVersion {
 	return slices.Clone(s.state.objects.aclVersions)
 }
 
-// VersionedACLs returns all ACLs, sorted by subject, and the number of the last change to any of them.
-func (s *Store) VersionedACLs() ([]*logpb.Acl, uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	out := make([]*logpb.Acl, 0, len(s.state.objects.acls))
-	for _, k := range sortedKeys(s.state.objects.acls) {
-		out = append(out, s.state.objects.acls[k])
-	}
-	return out, s.state.objects.latestACLVersion()
-}
-
 // RuleRecords converts ACL rules to their protobuf form in the Raft log.
 func RuleRecords(rules []auth.Rule) (out []*logpb.Rule) {
 	for _, r := range rules {

@@ -117,7 +117,6 @@ func (l ReceiptFilters) selectStreams(accept func(*ReceiptFilter) bool) (ids []S
 // receiptRecorder writes the receipts streams. What it knows about a connection is in the record of its session.
 type receiptRecorder struct {
 	*common
-	batch   *batch
 	filters ReceiptFilters
 
 	clients   interface{ putSession(s *sess) }

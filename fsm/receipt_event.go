@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -34,10 +35,7 @@ const (
 
 // matchesSince returns the position after which n has matched with its current options.
 func (n *sub) matchesSince() session.Pos {
-	if n.began != 0 {
-		return n.began
-	}
-	return n.since
+	return cmp.Or(n.began, n.since)
 }
 
 func (n *sub) toReceiptProto() *logpb.ReceiptSubscription {

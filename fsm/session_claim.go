@@ -111,17 +111,16 @@ func (a *applier) isOtherUsersSession(s *sess, user string) bool {
 // newClaimResult returns the state of s that its new connection needs. present is CONNACK's Session Present.
 func (a *applier) newClaimResult(s *sess, present bool) *Claimed {
 	c := &Claimed{
-		Present:     present,
-		Epoch:       session.Pos(s.rec.Epoch),
-		Incarnation: session.Pos(s.rec.Incarnation),
-		Logged:      s.rec.Expiry > 0 || s.subSet().count > 0,
-		Cursor:      s.cursorPos(),
-		Horizon:     session.Pos(s.rec.Horizon),
-		Left:        s.rec.Left,
-		Zero:        s.closedOfflineSpans(),
-		Playbacks:   s.historyReplays(),
-		Suspect:     session.Pos(s.rec.Failure.GetPos()),
-		AloneUntil:  s.rec.Failure.GetAloneUntil(),
+		Present:    present,
+		Epoch:      session.Pos(s.rec.Epoch),
+		Logged:     s.rec.Expiry > 0 || s.subSet().count > 0,
+		Cursor:     s.cursorPos(),
+		Horizon:    session.Pos(s.rec.Horizon),
+		Left:       s.rec.Left,
+		Zero:       s.closedOfflineSpans(),
+		Playbacks:  s.historyReplays(),
+		Suspect:    session.Pos(s.rec.Failure.GetPos()),
+		AloneUntil: s.rec.Failure.GetAloneUntil(),
 	}
 	for _, n := range s.subList() {
 		if !n.leaving {

@@ -44,8 +44,6 @@ type state struct {
 	term     uint64 // of the last entry that was applied since the state was loaded; not stored
 	claims   int64  // connects applied since the state was loaded; not stored
 	commands uint64 // the same for all commands
-	// connectionChanges is the same for connects and disconnects together.
-	connectionChanges uint64
 
 	// pendingGroups has the share groups that may have messages to reassign, by text. The value is the cluster
 	// time from which they may, or 0 for now.

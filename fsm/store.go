@@ -84,18 +84,17 @@ type Store struct {
 	// historyViewsMu is read-locked while a HistoryView is created: see streams.blockViews.
 	historyViewsMu sync.RWMutex
 
-	gen               atomic.Pointer[generation]
-	applied           atomic.Uint64 // Raft index
-	clusterTime       atomic.Int64
-	commands          atomic.Uint64 // state.commands
-	connectionChanges atomic.Uint64
-	accessChanges     atomic.Uint64
-	halted            error // why no more entries are applied; guarded by mu
-	policy            atomic.Pointer[auth.Policy]
-	visible           atomic.Pointer[visibleState]
-	dueAt             atomic.Int64  // cluster time of the next timed action; 0 for none
-	pickSeed          atomic.Uint64 // varies the choice of a share group's member for QoS 0
-	visits            atomic.Uint64 // see SessionVisits
+	gen           atomic.Pointer[generation]
+	applied       atomic.Uint64 // Raft index
+	clusterTime   atomic.Int64
+	commands      atomic.Uint64 // state.commands
+	accessChanges atomic.Uint64
+	halted        error // why no more entries are applied; guarded by mu
+	policy        atomic.Pointer[auth.Policy]
+	visible       atomic.Pointer[visibleState]
+	dueAt         atomic.Int64  // cluster time of the next timed action; 0 for none
+	pickSeed      atomic.Uint64 // varies the choice of a share group's member for QoS 0
+	visits        atomic.Uint64 // see SessionVisits
 
 	intakesAdoptedFor atomic.Pointer[queueTotals] // identifies the state that AdoptIntakes has last seen
 
@@ -201,7 +200,6 @@ func (s *Store) makeVisible() {
 	s.dueAt.Store(s.state.nextDue())
 	s.clusterTime.Store(s.state.now)
 	s.commands.Store(s.state.commands)
-	s.connectionChanges.Store(s.state.connectionChanges)
 	s.applied.Store(s.state.applied)
 	s.state.histories.streams.unblockViews()
 	if old != nil {
@@ -234,14 +232,8 @@ func (s *Store) Close() error {
 // AppliedIndex returns the Raft index of the last applied entry.
 func (s *Store) AppliedIndex() uint64 { return s.applied.Load() }
 
-// Level returns the feature level that every member has. It does not block.
-func (s *Store) Level() uint32 { return s.visible.Load().level }
-
 // Commands returns how many commands this node has applied since it loaded or restored its state.
 func (s *Store) Commands() uint64 { return s.commands.Load() }
-
-// ConnectionChanges is like Commands, but counts only the connects and disconnects of clients, on any node.
-func (s *Store) ConnectionChanges() uint64 { return s.connectionChanges.Load() }
 
 // Stamp returns the cluster time, which is the timestamp of the last applied entry, in milliseconds.
 func (s *Store) Stamp() int64 { return s.clusterTime.Load() }

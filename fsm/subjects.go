@@ -82,7 +82,7 @@ func (st *state) connectSubjects() {
 	st.histories = historyTable{common: c, batch: b, streams: newStreamSet(), owners: &st.objects, receipts: &st.receipts}
 	st.devices = deviceTable{common: c, batch: b, sessions: st.sessions, objects: records, tenants: tenants, histories: &st.histories}
 	st.connectors = connectorTable{common: c, batch: b, sessions: st.sessions, owners: &st.objects, clients: a, subs: a, queues: a}
-	st.receipts = receiptRecorder{common: c, batch: b, clients: a, histories: &st.histories, devices: &st.devices}
+	st.receipts = receiptRecorder{common: c, clients: a, histories: &st.histories, devices: &st.devices}
 	st.tenants = tenantTable{
 		common: c, batch: b, usage: map[string][]*logpb.UsageDay{}, dueIntakes: map[*tenantCounts][]*intake{},
 		sessions: st.sessions, objects: records, histories: &st.histories, tokens: &st.tokens, delayed: &st.delayed,

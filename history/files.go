@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/history/segment"
+	"github.com/mqcluster/mqcluster/internal/wakeup"
 )
 
 // localFile is a segment file in the directory. Service.mu guards its fields.
@@ -123,10 +124,7 @@ func (s *Service) useOrRequest(name string) *localFile {
 }
 
 func (s *Service) wakeRepairer() {
-	select {
-	case s.wakeRepair <- struct{}{}:
-	default:
-	}
+	wakeup.Signal(s.wakeRepair)
 }
 
 // recordIfUnusable reports whether err, from reading f, means that the file is damaged or gone, and records

@@ -35,6 +35,7 @@ import (
 	"github.com/mqcluster/mqcluster/cluster/consensus"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/history/segment"
+	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/wakeup"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
@@ -186,7 +187,7 @@ func (s *Service) startJob(ctx context.Context, wake <-chan struct{}, job func(c
 			reshaped := s.store.Catalogue().Reshaped()
 			again := job(ctx)
 			if again {
-				cluster.Pause(ctx, busyInterval)
+				backoff.Sleep(ctx, busyInterval)
 				continue
 			}
 			earliest := time.Now().Add(busyInterval)
@@ -195,7 +196,7 @@ func (s *Service) startJob(ctx context.Context, wake <-chan struct{}, job func(c
 			case <-time.After(wakeup.UntilNextTick(idleInterval)):
 			case <-wake:
 			case <-reshaped:
-				cluster.Pause(ctx, time.Until(earliest))
+				backoff.Sleep(ctx, time.Until(earliest))
 			}
 		}
 	})

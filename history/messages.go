@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/playback"
 	"github.com/mqcluster/mqcluster/mqtt/session"
@@ -239,7 +239,7 @@ func (m *MessageReader) search(ctx context.Context, q fsm.StreamQuery, yield fun
 		}
 		if q = q.Continue(page); page.Waiting {
 			waited += searchPollInterval
-			cluster.Pause(ctx, searchPollInterval)
+			backoff.Sleep(ctx, searchPollInterval)
 		}
 	}
 	return gap, fault.Errorf(fault.Unavailable, "a segment of the history is not on this node, and no other node has supplied it yet: try again, or see mqcluster status")

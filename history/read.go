@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
@@ -205,6 +205,6 @@ func awaitChange(ctx context.Context, changed <-chan struct{}, deadline time.Tim
 		return false
 	case <-changed:
 		// Appends close the channel too, and must not make this a busy loop.
-		return cluster.Pause(ctx, busyInterval/5)
+		return backoff.Sleep(ctx, busyInterval/5)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/history/segment"
+	"github.com/mqcluster/mqcluster/internal/backoff"
 )
 
 // writtenSegment is a node's vote for sealing a segment: it has these records in a synced file.
@@ -49,7 +50,7 @@ func (s *Service) writeClosed(ctx context.Context) bool {
 		s.log.Error("failed to write a history segment; retrying", "err", failure)
 	}
 	if failure != nil {
-		cluster.Pause(ctx, idleInterval) // however often the catalogue changes
+		backoff.Sleep(ctx, idleInterval) // however often the catalogue changes
 	}
 	return false
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/internal/atomicfile"
+	"github.com/mqcluster/mqcluster/internal/backoff"
 )
 
 // marker begins every file that this package writes. A file without it is the administrator's.
@@ -136,10 +137,8 @@ func await(ctx context.Context, progress io.Writer, limit time.Duration, try fun
 			printed = time.Now()
 			fmt.Fprintf(progress, "still waiting after %v: %v\n", time.Since(start).Round(time.Second), err)
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, pollInterval) {
 			return errors.Join(ctx.Err(), err)
-		case <-time.After(pollInterval):
 		}
 	}
 }

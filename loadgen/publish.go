@@ -6,6 +6,8 @@ import (
 	"runtime"
 	"sync/atomic"
 	"time"
+
+	"github.com/mqcluster/mqcluster/internal/wakeup"
 )
 
 // publisher is an MQTT client that sends numbered messages. At QoS 0, window keeps it from outrunning its
@@ -158,10 +160,7 @@ func (g *qos0Window) credit(n int64) {
 		return
 	}
 	if g.inFlight.Add(-n) <= g.limit/2 && g.waiting.Load() {
-		select {
-		case g.wake <- struct{}{}:
-		default:
-		}
+		wakeup.Signal(g.wake)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/process"
+	"github.com/mqcluster/mqcluster/internal/wakeup"
 )
 
 const (
@@ -182,10 +183,7 @@ func (f *filterRun) handlePacket(first byte, body []byte) error {
 			}
 		}
 		f.subacks.Add(1)
-		select {
-		case f.gotSuback <- struct{}{}:
-		default:
-		}
+		wakeup.Signal(f.gotSuback)
 	case packetPublish:
 		_, payload, ok := parsePublish(first, body, v5)
 		h, whole := parseHeader(payload)

@@ -13,6 +13,7 @@ import (
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/problems"
+	"github.com/mqcluster/mqcluster/internal/wakeup"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
@@ -70,7 +71,7 @@ func (a *Authenticator) CachesReady() bool {
 
 // refreshLoop periodically prunes the password cache and the stored logins, and calls refreshConnected.
 func (a *Authenticator) refreshLoop() {
-	for cluster.Pause(a.ctx, refreshInterval) {
+	for backoff.Sleep(a.ctx, refreshInterval) {
 		applied := a.store.AppliedIndex() // read before the policy, which is then at least as new
 		a.dropOutdatedPasswords(applied, a.store.Policy())
 		a.refreshConnected()
@@ -223,10 +224,7 @@ func (s *cacheSync) queueForPeers(passwords ...auth.Credential) {
 				l.unsent[p] = struct{}{}
 			}
 		}
-		select {
-		case l.wake <- struct{}{}:
-		default:
-		}
+		wakeup.Signal(l.wake)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 )
@@ -216,7 +217,7 @@ func (g *abuseGuard) startBan(b auth.Ban, address netip.Addr) {
 	g.a.wg.Go(func() {
 		if err := g.proposeBan(b, problems.Source(address), life); err != nil {
 			g.a.log.Debug("failed to create an automatic ban", "kind", b.Kind, "value", auth.Shorten(b.Value, 128), "err", err)
-			cluster.Pause(g.a.ctx, banRetryDelay)
+			backoff.Sleep(g.a.ctx, banRetryDelay)
 		}
 		g.mu.Lock()
 		defer g.mu.Unlock()

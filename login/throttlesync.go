@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/cluster"
+	"github.com/mqcluster/mqcluster/internal/backoff"
 )
 
 const (
@@ -73,7 +73,7 @@ func (s *throttleSync) sendLoop(peer string) {
 			s.log.Debug("failed to send login records to a member", "member", peer, "err", err)
 		}
 		if len(batch) < maxUpdateBatch {
-			cluster.Pause(s.ctx, updateBatchDelay)
+			backoff.Sleep(s.ctx, updateBatchDelay)
 		}
 	}
 }

@@ -84,8 +84,7 @@ func (p *Plan) convertMessage(m *mosquitto.Message) (api.ImportMessage, bool) {
 		return out, true
 	}
 	left := m.Expires.Sub(p.now)
-	seconds := uint32(min(max(math.Ceil(left.Seconds()), 0), math.MaxUint32))
-	out.Expiry = &seconds
+	out.Expiry = new(uint32(min(max(math.Ceil(left.Seconds()), 0), math.MaxUint32)))
 	return out, left > 0
 }
 

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -120,9 +121,7 @@ func newMemoryMonitor(limit uint64, log *slog.Logger, reg prometheus.Registerer)
 			m.limit = availableMemory(os.DirFS("/")) / 4 * 3
 		}
 	}
-	if m.limit == 0 {
-		m.limit = math.MaxInt64
-	}
+	m.limit = cmp.Or(m.limit, math.MaxInt64)
 	if m.limit < minMemoryLimit {
 		log.Warn("the memory limit is too low to serve clients, so the minimum is used instead: give the node at least 128MiB",
 			"limit", m.limit, "minimum", minMemoryLimit)

@@ -2,6 +2,7 @@ package ops
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"errors"
@@ -12,7 +13,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/cluster"
+	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
@@ -57,13 +58,11 @@ func writeCPUProfile(ctx context.Context, seconds int, w io.Writer) error {
 	if seconds < 0 || seconds > maxSeconds {
 		return fault.Errorf(fault.Invalid, "cannot profile the CPU for %d s: choose 1 to %d", seconds, maxSeconds)
 	}
-	if seconds == 0 {
-		seconds = 5
-	}
+	seconds = cmp.Or(seconds, 5)
 	if err := pprof.StartCPUProfile(w); err != nil {
 		return fault.Errorf(fault.Conflict, "another CPU profile is in progress: try again in a minute")
 	}
 	defer pprof.StopCPUProfile()
-	cluster.Pause(ctx, time.Duration(seconds)*time.Second)
+	backoff.Sleep(ctx, time.Duration(seconds)*time.Second)
 	return ctx.Err()
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/mqcluster/mqcluster/alarm"
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cluster"
+	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
@@ -151,7 +152,7 @@ func (op *Operator) runDrain(ctx context.Context, active *activeDrain, d drainOp
 	if len(op.Store.Members()) < 2 || op.Members.IsWitness() {
 		delay = 0 // a load balancer has no other node to choose, or does not use this one
 	}
-	if !cluster.Pause(ctx, delay-op.drains.enterPhase(active, api.DrainNotice)) {
+	if !backoff.Sleep(ctx, delay-op.drains.enterPhase(active, api.DrainNotice)) {
 		return 0
 	}
 	before := int(op.Broker.Stats().Connected)

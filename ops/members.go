@@ -152,8 +152,6 @@ func (op *Operator) rotateCAAfterRemoval(ctx context.Context, node string, index
 	if err != nil {
 		return api.Change{Index: index, NotApplied: []string{}}, fmt.Errorf("node %s was removed, but the CA whose key it held was not rotated: run mqcluster ca rotate (%w)", node, err)
 	}
-	if out.Index == 0 {
-		out.Index = index
-	}
+	out.Index = cmp.Or(out.Index, index)
 	return out.Change, nil
 }

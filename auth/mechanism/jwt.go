@@ -2,6 +2,7 @@ package mechanism
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto"
 	"errors"
@@ -70,9 +71,7 @@ func NewTokenVerifier(cfg TokenConfig, keys *KeySet) *TokenVerifier {
 }
 
 func newTokenVerifier(cfg TokenConfig, keys *KeySet, now func() time.Time) *TokenVerifier {
-	if cfg.UserClaim == "" {
-		cfg.UserClaim = "sub"
-	}
+	cfg.UserClaim = cmp.Or(cfg.UserClaim, "sub")
 	if cfg.Algorithms == nil {
 		cfg.Algorithms = Algorithms()
 	}

@@ -325,8 +325,7 @@ func (c *client) handshake() (net.Conn, Info, error) {
 		if err != nil {
 			return nil, Info{}, &stageError{reasonTLS, err}
 		}
-		state := tc.ConnectionState()
-		info.TLS = &state
+		info.TLS = new(tc.ConnectionState())
 		nc = tc
 		if c.cfg.MaxRecordSize > 0 {
 			nc = &recordConn{tc, c.cfg.MaxRecordSize}

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/mqcluster/mqcluster/cluster/raftlog"
+	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/wakeup"
 )
 
@@ -157,7 +158,7 @@ func (c *Consensus) currentCommitRecord() commitRecord {
 func (c *Consensus) saveCommittedLoop(ctx context.Context) {
 	var saved uint64
 	for running := true; running; {
-		running = sleep(ctx, wakeup.UntilNextTick(saveCommittedInterval))
+		running = backoff.Sleep(ctx, wakeup.UntilNextTick(saveCommittedInterval))
 		r := c.currentCommitRecord()
 		if r.Terms.lastIndex() == saved || c.deps.DiskState() == DiskFull {
 			continue

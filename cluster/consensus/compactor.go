@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/mqcluster/mqcluster/cluster/raftlog"
+	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/wakeup"
 )
 
@@ -133,7 +134,7 @@ func (k *compactor) run(ctx context.Context) {
 			if failures++; failures >= minReportedFailures {
 				k.failure.Store(&err)
 			}
-			sleep(ctx, compactRetryDelay)
+			backoff.Sleep(ctx, compactRetryDelay)
 		}
 	}
 }

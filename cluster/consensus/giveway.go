@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/mqcluster/mqcluster/internal/backoff"
 )
 
 // A leadership transfer needs a leader that works: it waits for the leader's disk, and sends the successor the whole
@@ -35,7 +37,7 @@ func (c *Consensus) giveWay(lead *leadership, cause Cause) {
 	if c.rememberGivingWay(cause); cause == CauseNetwork {
 		c.leaseClient.dropLease() // If it cannot reach the next leader, its clients need not wait for this lease to expire.
 	}
-	if !sleep(lead.ctx, c.cfg.ElectionTimeout/25) { // The appends in flight decide who has the longest log.
+	if !backoff.Sleep(lead.ctx, c.cfg.ElectionTimeout/25) { // The appends in flight decide who has the longest log.
 		return
 	}
 	if voters := c.possibleSuccessors(); len(voters) > 0 {

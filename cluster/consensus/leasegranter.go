@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -13,8 +14,8 @@ import (
 
 // leaseHolder is the leader's record of the lease of one incarnation (run) of a node.
 type leaseHolder struct {
-	incarnation  uint64
-	nonce, store string
+	incarnation uint64
+	store       string
 	// renewedAt is the time of the last grant, or when this leader first saw the incarnation.
 	renewedAt time.Duration
 	granted   bool          // by this leader
@@ -94,15 +95,11 @@ func (g *leaseGranter) syncHolders() {
 		seen[m.Node] = true
 		if h := g.holders[m.Node]; h == nil || h.incarnation != m.Incarnation {
 			g.holders[m.Node] = &leaseHolder{
-				incarnation: m.Incarnation, nonce: m.Nonce, store: m.Store, renewedAt: now, aliveUntil: g.c.deps.State.AppliedIndex(),
+				incarnation: m.Incarnation, store: m.Store, renewedAt: now, aliveUntil: g.c.deps.State.AppliedIndex(),
 			}
 		}
 	}
-	for node := range g.holders {
-		if !seen[node] {
-			delete(g.holders, node)
-		}
-	}
+	maps.DeleteFunc(g.holders, func(node string, _ *leaseHolder) bool { return !seen[node] })
 }
 
 // run calls poll until the node stops, twice as often while it is the leader.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"sync"
 	"time"
 
@@ -85,11 +86,7 @@ func (s *slogSink) countRepeat(key string, now time.Time) (repeats int, isNew bo
 		}
 		return repeats, isNew
 	}
-	for k, old := range s.seen {
-		if now.Sub(old.last) > repeatWindow {
-			delete(s.seen, k)
-		}
-	}
+	maps.DeleteFunc(s.seen, func(_ string, old *seenMessage) bool { return now.Sub(old.last) > repeatWindow })
 	s.seen[key] = &seenMessage{last: now}
 	return 0, true
 }

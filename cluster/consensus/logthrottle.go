@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/mqcluster/mqcluster/internal/backoff"
 )
 
 // throttlePollInterval is how often a throttled append checks the backlog again.
@@ -29,7 +31,7 @@ func (p *throttledLog) StoreLog(l *raft.Log) error { return p.StoreLogs([]*raft.
 // StoreLogs implements raft.LogStore. It first waits, up to maxWait, while the backlog exceeds maxBacklog.
 func (p *throttledLog) StoreLogs(logs []*raft.Log) error {
 	if p.backlog() > p.maxBacklog {
-		for end := time.Now().Add(p.maxWait); sleep(p.ctx, throttlePollInterval); {
+		for end := time.Now().Add(p.maxWait); backoff.Sleep(p.ctx, throttlePollInterval); {
 			if p.backlog() <= p.maxBacklog || !time.Now().Before(end) {
 				break
 			}

@@ -177,11 +177,10 @@ func serversOf(conf raft.Configuration) (out []Server) {
 // never acknowledged become committed.
 //
 // The caller has already chosen a new Config.Generation, so that servers of the old group are refused.
-func Recover(cfg Config) error { return RecoverBefore(cfg, 0) }
-
-// RecoverBefore is like Recover, but first deletes the entries from index on, unless that is 0. The caller has
-// checked that neither the snapshot nor the state contains them.
-func RecoverBefore(cfg Config, index uint64) (err error) {
+//
+// Unless index is 0, Recover first deletes the entries from index on. The caller has checked that neither the
+// snapshot nor the state contains them.
+func Recover(cfg Config, index uint64) (err error) {
 	if err := cfg.checkAndSetDefaults(); err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ import (
 func (n *testNode) recoverAlone(t *testing.T, generation string) {
 	t.Helper()
 	n.cfg.Generation = generation
-	noError(t, Recover(n.cfg))
+	noError(t, Recover(n.cfg, 0))
 }
 
 // proposeAll proposes count items through a node and waits for all.
@@ -197,7 +197,7 @@ func TestInspectReadsOnly(t *testing.T) {
 		if _, err := Inspect(dir); !errors.Is(err, ErrNoLog) {
 			t.Errorf("Inspect without a log: %v", err)
 		}
-		if err := Recover(testConfig(dir, "n1")); !errors.Is(err, ErrNoLog) {
+		if err := Recover(testConfig(dir, "n1"), 0); !errors.Is(err, ErrNoLog) {
 			t.Errorf("Recover without a log: %v", err)
 		}
 		if left, _ := os.ReadDir(dir); len(left) != 0 {

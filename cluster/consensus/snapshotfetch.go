@@ -12,6 +12,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"golang.org/x/time/rate"
+
+	"github.com/mqcluster/mqcluster/internal/backoff"
 )
 
 // A node without a usable state fetches a snapshot over ProtoSnapshot. The stream carries a snapshotRequest,
@@ -38,7 +40,7 @@ func (c *Consensus) fetchSnapshotLoop(ctx context.Context) {
 		return
 	}
 	warn := rate.Sometimes{Interval: fetchWarnInterval}
-	for sleep(ctx, c.cfg.HeartbeatTimeout/2) && c.awaitsSnapshot() {
+	for backoff.Sleep(ctx, c.cfg.HeartbeatTimeout/2) && c.awaitsSnapshot() {
 		// Without a leader, this node could not tell that a snapshot's entries are committed.
 		err := errors.New("the cluster has no leader")
 		if leader, ok := c.Leader(); ok {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/cluster/snapshot"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/internal/backoff"
 )
 
 // Tables is a state machine whose snapshots can hard-link its table files. Reached returns the cluster's
@@ -202,7 +203,7 @@ func (s *snapshotStore) recentDamage() error {
 
 // verifyLoop checks the newest snapshot's files every 12 to 24 hours, until ctx ends.
 func (s *snapshotStore) verifyLoop(ctx context.Context) {
-	for d := firstVerifyDelay; s.disk != nil && sleep(ctx, jitter(d)); d = verifyInterval {
+	for d := firstVerifyDelay; s.disk != nil && backoff.Sleep(ctx, jitter(d)); d = verifyInterval {
 		err := s.disk.Verify(ctx, verifyRate)
 		if err != nil && ctx.Err() == nil && !errors.Is(err, snapshot.ErrDamaged) {
 			s.c.log.Warn("failed to verify the snapshot", "err", err)
@@ -212,16 +213,6 @@ func (s *snapshotStore) verifyLoop(ctx context.Context) {
 
 // jitter returns a random duration from d to twice d, so that the nodes do not all act at once.
 func jitter(d time.Duration) time.Duration { return d + rand.N(d) }
-
-// sleep waits for d. It returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
-}
 
 // Create implements raft.SnapshotStore.
 func (s *snapshotStore) Create(

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/mqcluster/mqcluster/internal/backoff"
 )
 
 const (
@@ -88,7 +90,7 @@ func (r *stateRepair) resumeAfter(applied uint64) (skipped uint64, resumed bool)
 func (c *Consensus) installFetchedSnapshot(ctx context.Context, sink raft.SnapshotSink, last entryID) error {
 	// Raft must have read the entries up to the snapshot before the compactor may delete them.
 	for c.raft.AppliedIndex() < last.index {
-		if !sleep(ctx, c.cfg.HeartbeatTimeout/10) {
+		if !backoff.Sleep(ctx, c.cfg.HeartbeatTimeout/10) {
 			return ctx.Err()
 		}
 	}
@@ -191,7 +193,7 @@ func (c *Consensus) leadWithoutState(ctx context.Context, term uint64) bool {
 		if err := c.offerLeadership(lead, c.otherVoters()); err != nil {
 			c.log.Debug("failed to transfer leadership", "err", err)
 		}
-		if !sleep(ctx, c.cfg.HeartbeatTimeout/10) {
+		if !backoff.Sleep(ctx, c.cfg.HeartbeatTimeout/10) {
 			return false
 		}
 	}

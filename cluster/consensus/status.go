@@ -9,18 +9,15 @@ import (
 
 // Status is this node's view of the Raft group, its lease and its storage, for operators and health checks.
 type Status struct {
-	Node, Leader    string
-	State           string // as raft names it: Leader, Follower or Candidate
-	Term            uint64
-	CommitIndex     uint64
-	AppliedIndex    uint64
-	LastIndex       uint64
-	Incarnation     uint64
-	Leased          bool
-	LeaseLeft       time.Duration
-	BatchesInFlight int
-	CommandsQueued  int
-	Servers         []Server
+	Leader       string
+	State        string // as raft names it: Leader, Follower or Candidate
+	Term         uint64
+	CommitIndex  uint64
+	AppliedIndex uint64
+	Incarnation  uint64
+	Leased       bool
+	LeaseLeft    time.Duration
+	Servers      []Server
 	// Disk is the state of this node's disk. QuorumDiskLow means that the cluster refuses durable publishes.
 	Disk          DiskState
 	QuorumDiskLow bool
@@ -80,14 +77,13 @@ func (c *Consensus) LastEntry() (term, index uint64) {
 // Status returns the state of this node and, on the leader, of every node's lease.
 func (c *Consensus) Status() Status {
 	leader, _ := c.Leader()
-	b := c.proposer.stats()
 	s := Status{
-		Node: c.cfg.Node, Leader: leader, State: c.raft.State().String(),
+		Leader: leader, State: c.raft.State().String(),
 		Term: c.raft.CurrentTerm(), CommitIndex: c.raft.CommitIndex(),
-		AppliedIndex: c.deps.State.AppliedIndex(), LastIndex: c.raft.LastIndex(),
-		Incarnation: uint64(c.Incarnation()), Leased: c.HasLease(), LeaseLeft: c.leaseLeft(),
-		BatchesInFlight: b.InFlight, CommandsQueued: b.Items, Servers: c.Servers(),
-		Disk: c.deps.DiskState(), QuorumDiskLow: c.IsQuorumDiskLow(), SlowSync: c.metrics.store.slowDuration(time.Now()),
+		AppliedIndex: c.deps.State.AppliedIndex(),
+		Incarnation:  uint64(c.Incarnation()), Leased: c.HasLease(), LeaseLeft: c.leaseLeft(),
+		Servers: c.Servers(),
+		Disk:    c.deps.DiskState(), QuorumDiskLow: c.IsQuorumDiskLow(), SlowSync: c.metrics.store.slowDuration(time.Now()),
 		SnapshotDamage: c.snaps.recentDamage(), LogDamage: c.recentLogDamage(), SnapshotFailure: c.compactor.persistentFailure(),
 		AwaitsSnapshot: c.awaitsSnapshot(), LostEntries: c.lost.Load(), Standing: c.Standing(),
 	}

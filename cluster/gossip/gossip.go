@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/wakeup"
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -171,9 +172,7 @@ func (g *Gossip) announceLoop() {
 		if err := g.list.UpdateNode(digestInterval); err != nil {
 			g.log.Debug("gossip: failed to send a digest", "err", err)
 		}
-		select {
-		case <-time.After(digestInterval):
-		case <-g.ctx.Done():
+		if !backoff.Sleep(g.ctx, digestInterval) {
 			return
 		}
 	}

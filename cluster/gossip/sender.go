@@ -4,6 +4,8 @@ import (
 	"context"
 	"net"
 	"time"
+
+	"github.com/mqcluster/mqcluster/internal/backoff"
 )
 
 // packetSender queues the gossip packets for one peer and sends them over one connection, which it dials on
@@ -54,9 +56,7 @@ func (l *packetSender) run(ctx context.Context) {
 		}
 		// The peer is unreachable. The queued packets would be stale by the time it returns.
 		l.dropQueued()
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, pause) {
 			return
 		}
 		l.dropQueued()

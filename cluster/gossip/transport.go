@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -318,10 +320,7 @@ func (c *trackedConn) Close() error {
 func (t *transport) Shutdown() error {
 	t.mu.Lock()
 	t.closed = true
-	var conns []net.Conn
-	for c := range t.conns {
-		conns = append(conns, c)
-	}
+	conns := slices.Collect(maps.Keys(t.conns))
 	t.mu.Unlock()
 	t.cancel()
 	for _, c := range conns {

@@ -10,8 +10,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -235,10 +237,7 @@ func (m *Mesh) Close() error {
 	m.mu.Lock()
 	first := !m.closed
 	m.closed = true
-	conns := make([]*Conn, 0, len(m.conns))
-	for c := range m.conns {
-		conns = append(conns, c)
-	}
+	conns := slices.Collect(maps.Keys(m.conns))
 	cleanups := m.cleanups
 	m.cleanups = nil
 	clients := m.clients

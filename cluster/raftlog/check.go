@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -170,9 +171,7 @@ func (c *logCheck) replayRecord(r journalRecord) error {
 	s := c.store
 	for _, l := range r.logs {
 		if l.Index > s.lastIndex {
-			if c.first == 0 {
-				c.first = l.Index
-			}
+			c.first = cmp.Or(c.first, l.Index)
 			s.addPending([]*raft.Log{l})
 			s.lastIndex = l.Index
 			continue

@@ -16,6 +16,7 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/connector/sink"
 	"github.com/mqcluster/mqcluster/connector/spec"
+	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/client"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
@@ -412,10 +413,8 @@ func (r *Relay) stopGracefully(ctx context.Context) error {
 	case <-r.Stop:
 	}
 	for held := r.remote.inflight.closeWindow(); r.session.InFlight() > held; held = r.remote.inflight.closeWindow() {
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, 5*time.Millisecond) {
 			return nil
-		case <-time.After(5 * time.Millisecond):
 		}
 	}
 	return errStopped

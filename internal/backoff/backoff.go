@@ -29,11 +29,13 @@ func (p Policy) Delay(n int) time.Duration {
 }
 
 // Wait sleeps before retry n. It returns false if ctx ends first.
-func (p Policy) Wait(ctx context.Context, n int) bool {
+func (p Policy) Wait(ctx context.Context, n int) bool { return Sleep(ctx, p.Delay(n)) }
+
+// Sleep waits for d, or until ctx ends. It returns false if ctx has ended.
+func Sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
-		return false
-	case <-time.After(p.Delay(n)):
-		return true
+	case <-time.After(d):
 	}
+	return ctx.Err() == nil
 }

@@ -4,6 +4,7 @@
 package problems
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"math"
@@ -185,9 +186,7 @@ func (b *Registry) Record(r Report) {
 		args = append(args, "more_before", suppressed)
 	}
 	line := r.Line
-	if line == "" {
-		line = "refused"
-	}
+	line = cmp.Or(line, "refused")
 	b.log.Info(line, args...)
 }
 

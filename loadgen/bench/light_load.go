@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/process"
 	"github.com/mqcluster/mqcluster/loadgen"
 )
@@ -44,9 +45,7 @@ func measureIdleCPU(ctx context.Context, t Target, c loadgen.Config) (report loa
 		return report, err
 	}
 	length := max(c.Duration, 5*time.Second) // some periodic tasks run only this often
-	select {
-	case <-time.After(length):
-	case <-ctx.Done():
+	if !backoff.Sleep(ctx, length) {
 		return report, context.Cause(ctx)
 	}
 	err = count(1)

@@ -28,8 +28,6 @@ type DynsecClient struct {
 	// Hash has the format of a password file, such as $7$ITERATIONS$SALT$SUM. It is empty without a password.
 	Hash     string
 	Disabled bool
-	// ClientID, if set, is the only client ID that the user may connect with.
-	ClientID string
 	// Roles lists the user's own roles, followed by those of its groups.
 	Roles []string
 }
@@ -272,7 +270,7 @@ func (r *dynsecReader) readClients() {
 			continue
 		}
 		seen[c.Username] = true
-		out := DynsecClient{Name: c.Username, Disabled: c.Disabled, ClientID: c.ClientID}
+		out := DynsecClient{Name: c.Username, Disabled: c.Disabled}
 		v, why := Taken, PasswordKept
 		switch {
 		case c.Encoded != "":

@@ -149,11 +149,6 @@ func (c *Conn) Unsubscribe(id uint16, filter string) error {
 // Ping sends PINGREQ.
 func (c *Conn) Ping() error { return c.Write([]byte{codec.TypePingreq << 4, 0}) }
 
-// Disconnect sends DISCONNECT and closes the connection.
-func (c *Conn) Disconnect() error {
-	return errors.Join(c.Write([]byte{codec.TypeDisconnect << 4, 0}), c.Close())
-}
-
 // DisconnectReason returns the reason code of a broker's DISCONNECT packet, or 0 if it has none.
 func DisconnectReason(frame []byte) Reason {
 	if b := frameBody(frame); len(b) > 0 {

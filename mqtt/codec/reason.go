@@ -10,7 +10,6 @@ const (
 	ReasonUnspecifiedError       byte = 0x80
 	ReasonMalformed              byte = 0x81
 	ReasonProtocolError          byte = 0x82
-	ReasonImplementationSpecific byte = 0x83
 	ReasonUnsupportedVersion     byte = 0x84
 	ReasonClientIDNotValid       byte = 0x85
 	ReasonBadUserNameOrPassword  byte = 0x86

@@ -1,6 +1,7 @@
 package topics
 
 import (
+	"cmp"
 	"hash/maphash"
 	"strings"
 	"unsafe"
@@ -132,10 +133,7 @@ func (k *Topics[V]) add(h uint64, t *Topic[V]) {
 }
 
 func (k *Topics[V]) maxSlots() int {
-	if k.Places == 0 {
-		return DefaultSlots
-	}
-	return k.Places
+	return cmp.Or(k.Places, DefaultSlots)
 }
 
 func (k *Topics[V]) insertAndCount(s topicSlot[V]) {

@@ -44,7 +44,6 @@ type State interface {
 	Tenants() fsm.Tenants
 	User(name string) *logpb.User
 	UserConnectedAt(user string) (time.Time, error)
-	Users() []*logpb.User
 	Versions() []*logpb.AclVersion
 	Wall(stamp int64) time.Time
 }

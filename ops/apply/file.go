@@ -153,10 +153,7 @@ func (s *Service) applyFile(ctx context.Context, path string, files fileStates, 
 	}
 	local := &manifest.LocalResolver{Dir: filepath.Dir(path), Getenv: os.LookupEnv, BeforeRead: files.record}
 	job := applyJob{text: text, resolve: local.Resolve, owner: applyFileKey, prune: true, beforeCommit: func() error {
-		select {
-		case <-ctx.Done():
-		case <-time.After(s.settleDelay):
-		}
+		backoff.Sleep(ctx, s.settleDelay)
 		if !stillDue() || files.anyChanged() {
 			return errSuperseded
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
@@ -255,7 +256,7 @@ func (s *Service) pollClientEvents(ctx context.Context, member string, out chan<
 		polled()
 		if err != nil {
 			after = eventsFromNow // the node may have restarted by the time it responds again
-			cluster.Pause(ctx, eventsRetryDelay)
+			backoff.Sleep(ctx, eventsRetryDelay)
 			continue
 		}
 		after = a.Last

@@ -2,6 +2,7 @@ package explore
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -219,9 +220,7 @@ func (s *Service) newBirthFinder(ctx context.Context, topic string) (*birthFinde
 // lastBefore returns the last known birth before m, or nil.
 func (b *birthFinder) lastBefore(m *message) (last *birth, err error) {
 	pos := m.Pos
-	if pos == 0 {
-		pos = math.MaxInt64
-	}
+	pos = cmp.Or(pos, math.MaxInt64)
 	if pos > b.storedFor || b.stored != nil && b.stored.Pos >= pos {
 		if b.stored, err = b.lookUp(pos); err != nil {
 			return nil, err

@@ -10,6 +10,7 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/connector/sparkplug"
+	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
@@ -172,10 +173,7 @@ func (w *watcher) sendEvent(ctx context.Context, steps []broker.Step, missed int
 	if err := yield(api.TopicEvent{Messages: kept, Missed: missed}); err != nil {
 		return err
 	}
-	select {
-	case <-time.After(time.Duration(size) * time.Second / maxWatchRate):
-	case <-ctx.Done():
-	}
+	backoff.Sleep(ctx, time.Duration(size)*time.Second/maxWatchRate)
 	return nil
 }
 

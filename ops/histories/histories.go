@@ -31,7 +31,6 @@ type State interface {
 	receipts.State
 	EachDeviceAfter(client string, yield func(fsm.Device) bool) error
 	EachWatchedTopic(h *fsm.History, yield func(fsm.WatchedTopic) bool) error
-	Limits() fsm.Limits
 	Policy() *auth.Policy
 	Tenants() fsm.Tenants
 	Wall(stamp int64) time.Time

@@ -12,6 +12,7 @@ import (
 	"github.com/mqcluster/mqcluster/cluster/mesh/forward"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/datadir"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/iolock"
@@ -240,10 +241,7 @@ func (s *Service) pollMember(ctx context.Context, member string, call rpcRequest
 				report("is not traced: " + err.Error())
 			}
 			begun, reported = false, true
-			select {
-			case <-time.After(2 * time.Second):
-			case <-ctx.Done():
-			}
+			backoff.Sleep(ctx, 2*time.Second)
 			continue
 		}
 		if len(got) > 0 {

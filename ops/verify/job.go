@@ -11,6 +11,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/dutycycle"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/wakeup"
 )
 
 // request names an RPC's verification and, in Parts, the key partitions whose records are to be hashed.
@@ -94,10 +95,7 @@ func (svc *Service) findJob(name string) (*job, error) {
 	if j == nil {
 		return nil, errNoVerification
 	}
-	select {
-	case j.keepAlive <- struct{}{}:
-	default:
-	}
+	wakeup.Signal(j.keepAlive)
 	return j, nil
 }
 

@@ -143,7 +143,7 @@ var layers = []layer{
 	{dir: "internal/localcluster", uses: []string{"internal/poll", "internal/process"}},
 	// The account of those that send numbered messages.
 	{dir: "internal/seqcheck", pure: true},
-	{dir: "loadgen", uses: []string{"internal/process", "internal/seqcheck", "mqtt/topics"}},
+	{dir: "loadgen", uses: []string{"internal/process", "internal/seqcheck", "internal/wakeup", "mqtt/topics"}},
 	{dir: "loadgen/bench", uses: []string{"loadgen", "internal/process"}},
 	{dir: "cmd/mqcluster/benchmark", uses: []string{"loadgen", "loadgen/bench", "cmd/mqcluster/cli", "mqtt/topics", "internal/textfile", "internal/seqcheck", "internal/process", "internal/localcluster", "tls"}},
 	{dir: "cmd/mqcluster/demo", uses: []string{"cmd/mqcluster/cli", "api", "internal/poll", "internal/seqcheck", "internal/process", "internal/localcluster", "tls"}},

@@ -137,7 +137,7 @@ func (a *App) recoverNode(ctx context.Context, cfg *config.Loaded, inspected *bo
 	if inspected.Discard != nil {
 		before = inspected.Discard.First
 	}
-	survivor, err := bootstrap.RecoverBefore(ctx, own, before, a.errorLogger())
+	survivor, err := bootstrap.Recover(ctx, own, before, a.errorLogger())
 	return out.Show(survivor, err, func() {
 		fmt.Fprintf(a.Out, "\nnode %s is now the only member. Start it:\n  %s\n", survivor.Node, startCommandLine(cfg))
 		if flags {

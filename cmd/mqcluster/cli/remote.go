@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/redact"
 	mtls "github.com/mqcluster/mqcluster/tls"
@@ -116,9 +117,7 @@ func CallPaced[Q, A any](ctx context.Context, r *Remote, do api.Do[Q, A], reques
 		if err == nil || fault.KindOf(err) != fault.TooMany {
 			return response, err
 		}
-		select {
-		case <-time.After(rateLimitDelay):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, rateLimitDelay) {
 			return response, err
 		}
 	}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/pires/go-proxyproto"
+
+	"github.com/mqcluster/mqcluster/internal/backoff"
 )
 
 const (
@@ -76,10 +78,7 @@ func (b *balancer) acceptLoop() {
 		}
 		if err != nil {
 			// The process is probably out of file descriptors, which is temporary.
-			select {
-			case <-b.ctx.Done():
-			case <-time.After(healthCheckInterval):
-			}
+			backoff.Sleep(b.ctx, healthCheckInterval)
 			continue
 		}
 		b.work.Go(func() { b.serve(c) })

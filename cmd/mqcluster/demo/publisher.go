@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/eclipse/paho.golang/paho"
+
+	"github.com/mqcluster/mqcluster/internal/backoff"
 )
 
 // refusedRetryDelay is how long a publisher waits before it resends a message that the broker refused.
@@ -103,12 +105,7 @@ func (p *publisher) publishOne(ctx context.Context, c *paho.Client) bool {
 		p.inFlight = false
 		return true
 	case response != nil: // refused, and so not acknowledged
-		select {
-		case <-time.After(refusedRetryDelay):
-			return true
-		case <-ctx.Done():
-			return false
-		}
+		return backoff.Sleep(ctx, refusedRetryDelay)
 	}
 	// The connection failed or timed out. The message may not be stored, so resend it on a new connection.
 	return false

@@ -24,7 +24,6 @@ import (
 
 // These are the thresholds for warnings and failures.
 const (
-	certNotice  = 14 * 24 * time.Hour  // time to expiry of a certificate that is renewed manually
 	caNotice    = 365 * 24 * time.Hour // time to expiry of a CA
 	syncWarning = 20 * time.Millisecond
 	syncFailure = 200 * time.Millisecond

@@ -76,12 +76,7 @@ func commandsSharing(commands []*cobra.Command, name string) []*cobra.Command {
 }
 
 func allDefine(commands []*cobra.Command, flag flagHelp) bool {
-	for _, c := range commands {
-		if !slices.Contains(definedFlags(c), flag) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(commands, func(c *cobra.Command) bool { return !slices.Contains(definedFlags(c), flag) })
 }
 
 // allGetFromGroups reports whether each of the commands already belongs to a group that has the flag.
