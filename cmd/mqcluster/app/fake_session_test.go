@@ -22,6 +22,9 @@ func (fakeSessions) SessionPage(_ context.Context, q api.SessionQuery) (page api
 }
 
 func (f fakeSessions) EndSession(_ context.Context, client string) (api.Change, error) {
+	if client == "nobody" {
+		return api.Change{}, fault.SessionNotFound.New(client)
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.change(client)

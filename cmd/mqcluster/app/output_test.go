@@ -118,3 +118,10 @@ func TestCutLists(t *testing.T) {
 		t.Errorf("a list that is whole says %q", errs)
 	}
 }
+
+// The API reports that as a success with not_found.
+func TestEndingAMissingSessionFails(t *testing.T) {
+	if _, errs, code := verbs(t)("session", "end", "nobody"); code != 1 || !strings.Contains(errs, "has no session") {
+		t.Errorf("exit code %d: %s", code, errs)
+	}
+}

@@ -12,7 +12,7 @@ import (
 func TestReleasedVerbs(t *testing.T) {
 	text, err := os.ReadFile("testdata/released.txt")
 	require.NoError(t, err)
-	root := fakeApp().Root()
+	root := New(fakeApp().Console, Build{}, OpenNode).Root() // The fake has no bench and no demo.
 	for line := range strings.Lines(string(text)) {
 		name, flags, _ := strings.Cut(strings.TrimSpace(line), " --")
 		verb, rest, err := root.Find(strings.Fields(name)[1:])

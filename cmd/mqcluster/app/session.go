@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/redact"
 )
 
@@ -96,7 +97,10 @@ func sessionEndCommand(r *cli.Remote) *cobra.Command {
 		Example: "  mqcluster session end dev1",
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
 			change, err := c.EndSession(ctx, args[0])
-			return r.ShowChange(change, err, "the session of client "+args[0]+" was deleted", "client "+args[0]+" has no session: nothing to do")
+			if change.NotFound { // Scripts rely on the exit code 1.
+				return fault.SessionNotFound.New(args[0])
+			}
+			return r.ShowChange(change, err, "the session of client "+args[0]+" was deleted")
 		}),
 	}
 }
