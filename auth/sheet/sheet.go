@@ -108,6 +108,25 @@ type Faults struct {
 	First []Fault // at most maxFaults
 }
 
+// Add records an invalid line.
+func (f *Faults) Add(line int, err error) {
+	if f.Count++; f.Count <= maxFaults {
+		f.First = append(f.First, Fault{line, err})
+	}
+}
+
+// Err returns an error that lists the first invalid lines, or nil if there are none.
+func (f *Faults) Err() error {
+	var problems []error
+	for _, first := range f.First[:min(f.Count, maxListedFaults)] {
+		problems = append(problems, fmt.Errorf("line %d %w", first.Line, first.Err))
+	}
+	if f.Count > maxListedFaults {
+		problems = append(problems, fmt.Errorf("and %d more", f.Count-maxListedFaults))
+	}
+	return errors.Join(problems...)
+}
+
 // maxFaults limits Faults.First, and so the memory used for a file in which every line is invalid.
 const maxFaults = 1000
 
@@ -126,14 +145,7 @@ func Read(data []byte, o Options) (*Sheet, error) {
 	if err != nil || faults.Count == 0 {
 		return s, err
 	}
-	var problems []error
-	for _, f := range faults.First[:min(faults.Count, maxListedFaults)] {
-		problems = append(problems, fmt.Errorf("line %d %w", f.Line, f.Err))
-	}
-	if faults.Count > maxListedFaults {
-		problems = append(problems, fmt.Errorf("and %d more", faults.Count-maxListedFaults))
-	}
-	return nil, errors.Join(problems...)
+	return nil, faults.Err()
 }
 
 // Inspect returns the valid rows of a file and the faults of the others, for a preview. A file with
@@ -186,7 +198,7 @@ func detectAndRead(doc document, o Options) (*reader, error) {
 	return lines, nil // The supposed header is a comment, or part of a password.
 }
 
-// maxListedFaults is how many invalid lines the error of Read lists.
+// maxListedFaults is how many invalid lines Faults.Err lists.
 const maxListedFaults = 10
 
 // reader collects the users and the faults of one file.
@@ -215,9 +227,7 @@ func (r *reader) addRow(line int, u User, err error) {
 		err = r.checkUser(u)
 	}
 	if err != nil {
-		if r.faults.Count++; r.faults.Count <= maxFaults {
-			r.faults.First = append(r.faults.First, Fault{line, err})
-		}
+		r.faults.Add(line, err)
 		return
 	}
 	u.Line, r.lineOf[u.Name] = line, line

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/ops/access/importplan"
 	"github.com/mqcluster/mqcluster/ops/change"
 	"github.com/mqcluster/mqcluster/ops/listing"
 )
@@ -30,19 +30,17 @@ const maxParallelCertRequests = 4
 // csvImport is the state of one import, or dry run, of a CSV file of users.
 type csvImport struct {
 	*csvPlan
-	dryRun bool
 	// minLength is the setting login.password_min_length.
 	minLength int
 	yield     func(api.SheetEvent) error
 	// importUsers commits a batch and returns the outcome of every user in it.
 	importUsers func(context.Context, api.UserImport) (api.UserImportResult, error)
 	issue       func(context.Context, api.CertRequest) (api.IssuedCert, error)
-	revoke      func(context.Context, *csvRow) error
+	revoke      func(context.Context, []*logpb.Cert) error
 
 	doneRows int
 	listed   map[string]int // by action
 	sentCA   bool
-	warned   bool // result has the warnings of a batch
 }
 
 // PlanSheet is a dry run of ImportSheet: it streams to yield what would happen to the rows.
@@ -52,8 +50,8 @@ func (s *Service) PlanSheet(ctx context.Context, q api.SheetRequest, yield func(
 	if err != nil {
 		return err
 	}
-	defer run.clearSecrets()
-	run.dryRun = true
+	defer run.ClearPasswords()
+	run.DryRun = true
 	if err := run.processBatches(ctx); err != nil {
 		return err
 	}
@@ -68,16 +66,16 @@ func (s *Service) ImportSheet(ctx context.Context, q api.SheetRequest, yield fun
 	if err != nil {
 		return err
 	}
-	defer run.clearSecrets()
+	defer run.ClearPasswords()
 	if err := run.checkImportable(); err != nil {
 		return err
 	}
 	err = run.processBatches(ctx)
 	asked := cmp.Or(api.AskedFrom(ctx), new(api.Asked))
-	asked.Subject, asked.Detail = fmt.Sprintf("%d users", len(run.rows)), run.summary()
+	asked.Subject, asked.Detail = fmt.Sprintf("%d users", len(run.Rows)), run.summary()
 	if err != nil {
 		// The audit log leaves out errors of the kind Unavailable, but users may have been changed.
-		return fault.Errorf(fault.Conflict, "the import stopped after %d of %d rows: %v", run.doneRows, len(run.rows), err)
+		return fault.Errorf(fault.Conflict, "the import stopped after %d of %d rows: %v", run.doneRows, len(run.Rows), err)
 	}
 	if run.result.Index > 0 {
 		warned := run.result.Warned
@@ -104,7 +102,9 @@ func (s *Service) newCSVImport(ctx context.Context, q api.SheetRequest, yield fu
 	}
 	if q.Certs {
 		cas, _ := s.Authority.CA(ctx) // It never fails.
-		p.warnAboutCerts(cas, s.Store)
+		if p.result.Warned = cas.Warned; cas.NeedsPassword && p.HasCertOnlyUser() {
+			p.result.Warn(fault.PasswordAlsoNeeded.New())
+		}
 	}
 	importUsers := func(ctx context.Context, r api.UserImport) (api.UserImportResult, error) {
 		return s.commitImport(ctx, r, true, propose)
@@ -133,8 +133,8 @@ func (s *Service) proposeIfUnchanged(seen fsm.Objects) userProposer {
 	}
 }
 
-func (s *Service) revokeReplacedCerts(ctx context.Context, row *csvRow) error {
-	for _, c := range row.revokes {
+func (s *Service) revokeReplacedCerts(ctx context.Context, certs []*logpb.Cert) error {
+	for _, c := range certs {
 		if err := s.Cluster.Propose(ctx, ca.RevokeCommand(c)); err != nil {
 			return err
 		}
@@ -142,22 +142,11 @@ func (s *Service) revokeReplacedCerts(ctx context.Context, row *csvRow) error {
 	return nil
 }
 
-// warnAboutCerts says why the certificates of the plan would not connect.
-func (p *csvPlan) warnAboutCerts(cas api.CACerts, state userStore) {
-	p.result.Warned = cas.Warned
-	certOnly := func(row csvRow) bool {
-		return row.issuesCert && row.importEntry().NoPassword && len(state.User(row.Name).GetHash()) == 0
-	}
-	if cas.NeedsPassword && slices.ContainsFunc(p.rows, certOnly) {
-		p.result.Warn(fault.PasswordAlsoNeeded.New())
-	}
-}
-
 func (p *csvPlan) checkImportable() error {
 	if len(p.refused) > 0 {
 		return fault.Errorf(fault.Invalid, "nothing was imported: line %d %s", p.refused[0].Line, p.refused[0].Reason)
 	}
-	if p.IfVersion != "" && p.IfVersion != p.result.Version {
+	if p.request.IfVersion != "" && p.request.IfVersion != p.result.Version {
 		return fault.SheetChanged.New()
 	}
 	return nil
@@ -171,8 +160,8 @@ func (p *csvPlan) summary() string {
 
 func (run *csvImport) processBatches(ctx context.Context) error {
 	run.listed = map[string]int{}
-	for rows := range slices.Chunk(run.rows, csvBatchRows) {
-		event := api.SheetEvent{Total: len(run.rows)}
+	for rows := range slices.Chunk(run.Rows, csvBatchRows) {
+		event := api.SheetEvent{Total: len(run.Rows)}
 		err := run.processBatch(ctx, rows, &event)
 		if err == nil {
 			run.doneRows += len(rows)
@@ -186,26 +175,29 @@ func (run *csvImport) processBatches(ctx context.Context) error {
 	return nil
 }
 
-func (run *csvImport) processBatch(ctx context.Context, rows []csvRow, event *api.SheetEvent) error {
-	outcomes, err := run.importRows(ctx, rows)
-	credentials := make([]api.SheetCredential, len(rows))
-	for i, o := range outcomes {
-		row := &rows[i]
-		if o.Action == "" || o.Action == api.UserSkipped || !row.exists && o.Action != api.UserAdded {
-			// The import failed, or another request has added a user of this name.
-			row.newPassword, row.issuesCert = false, false
+func (run *csvImport) processBatch(ctx context.Context, rows []*importplan.Row, event *api.SheetEvent) error {
+	for _, row := range rows {
+		if row.NewPassword && !run.DryRun {
+			row.GeneratePassword(minLengthFor(row.Roles, run.minLength))
 		}
-		o = row.adjustOutcome(o)
-		run.result.Count(o)
-		if credentials[i].Name = row.Name; row.newPassword {
+	}
+	_, err := run.Send(ctx, rows, run.importUsers)
+	credentials := make([]api.SheetCredential, len(rows))
+	for i, row := range rows {
+		if action := row.Outcome.Action; action == "" || row.Skipped() || !row.Exists && action != api.UserAdded {
+			// The import failed, or another request has added a user of this name.
+			row.NewPassword, row.NewCert = false, false
+		}
+		run.countCredentialsAsChange(row)
+		if credentials[i].Name = row.Name; row.NewPassword {
 			run.result.Passwords++
 			credentials[i].Password = string(row.Password)
 		}
-		if run.dryRun || o.Reason != "" {
-			run.reportRow(row, o, event)
+		if run.DryRun || row.Outcome.Reason != "" {
+			run.reportRow(row, event)
 		}
 	}
-	if run.dryRun {
+	if run.DryRun {
 		return err
 	}
 	if err == nil {
@@ -216,10 +208,11 @@ func (run *csvImport) processBatch(ctx context.Context, rows []csvRow, event *ap
 }
 
 // reportRow lists a row that is not imported, because this is a dry run or it is skipped.
-func (run *csvImport) reportRow(row *csvRow, o api.UserOutcome, event *api.SheetEvent) {
-	if row.issuesCert {
+func (run *csvImport) reportRow(row *importplan.Row, event *api.SheetEvent) {
+	o := row.Outcome
+	if row.NewCert {
 		run.result.Certificates++
-		run.result.Revoked += len(row.revokes)
+		run.result.Revoked += len(run.revokes[row.Name])
 	}
 	if run.listed[o.Action]++; run.listed[o.Action] <= api.MaxSheetListed {
 		event.Rows = append(event.Rows, api.SheetRow{
@@ -229,54 +222,20 @@ func (run *csvImport) reportRow(row *csvRow, o api.UserOutcome, event *api.Sheet
 	}
 }
 
-// importRows returns an outcome for each row, which is empty if an error came first. New users are
-// sent apart from updates, so that they cannot overwrite a user that was added in the meantime.
-func (run *csvImport) importRows(ctx context.Context, rows []csvRow) ([]api.UserOutcome, error) {
-	outcomes := make([]api.UserOutcome, len(rows))
-	for _, keep := range []bool{true, false} {
-		request := api.UserImport{KeepExisting: keep, DryRun: run.dryRun}
-		if len(run.Roles) > 0 {
-			request.Roles = &run.Roles // every row has them already, but an API role has to be requested
-		}
-		var at []int
-		for i := range rows {
-			if row := &rows[i]; keep == (!row.exists || row.untouched) {
-				if row.newPassword && !run.dryRun {
-					row.GeneratePassword(minLengthFor(row.Roles, run.minLength))
-				}
-				request.Users, at = append(request.Users, row.importEntry()), append(at, i)
-			}
-		}
-		result, err := run.importUsers(ctx, request)
-		if err != nil {
-			return outcomes, err
-		}
-		run.result.Index = max(run.result.Index, result.Index)
-		if !run.warned && len(result.Warnings) > 0 { // Each batch would give the same one.
-			run.warned = true
-			run.result.Warnings = append(run.result.Warnings, result.Warnings...)
-			run.result.WarningCodes = append(run.result.WarningCodes, result.WarningCodes...)
-		}
-		for n, i := range at {
-			outcomes[i] = result.Users[n]
-		}
-	}
-	return outcomes, nil
-}
-
-func (run *csvImport) issueCerts(ctx context.Context, rows []csvRow, credentials []api.SheetCredential, event *api.SheetEvent) error {
+func (run *csvImport) issueCerts(ctx context.Context, rows []*importplan.Row, credentials []api.SheetCredential, event *api.SheetEvent) error {
 	issued, revoked := make([]api.IssuedCert, len(rows)), make([]int, len(rows))
 	err := change.InParallel(ctx, len(rows), maxParallelCertRequests, func(ctx context.Context, i int) error {
-		if !rows[i].issuesCert {
+		if !rows[i].NewCert {
 			return nil
 		}
-		c, err := run.issue(ctx, api.CertRequest{Name: rows[i].Name, Lifetime: run.CertLifetime, Algorithm: run.CertAlgorithm})
+		c, err := run.issue(ctx, api.CertRequest{Name: rows[i].Name, Lifetime: run.request.CertLifetime, Algorithm: run.request.CertAlgorithm})
 		if err != nil {
 			return err
 		}
 		issued[i] = c
-		if err = run.revoke(ctx, &rows[i]); err == nil {
-			revoked[i] = len(rows[i].revokes)
+		replaced := run.revokes[rows[i].Name]
+		if err = run.revoke(ctx, replaced); err == nil {
+			revoked[i] = len(replaced)
 		}
 		return err
 	})
@@ -300,20 +259,11 @@ type userStore interface {
 	CertsOf(name string) []*logpb.Cert
 }
 
-// csvRow is a valid row of a CSV file of users, and which credentials to generate and revoke for it.
-type csvRow struct {
-	sheet.User
-	exists bool
-	// untouched is set if the user exists and the request keeps existing users as they are.
-	untouched               bool
-	newPassword, issuesCert bool
-	revokes                 []*logpb.Cert
-}
-
 // csvPlan is a CSV file of users that has been parsed and, except for passwords, compared with the store.
 type csvPlan struct {
-	api.SheetRequest
-	rows    []csvRow
+	importplan.Plan
+	request api.SheetRequest
+	revokes map[string][]*logpb.Cert // the certificates that a new one replaces, by user
 	refused []api.SheetRow
 	result  api.SheetResult
 }
@@ -325,34 +275,36 @@ func planCSV(q api.SheetRequest, state userStore, now time.Time) (*csvPlan, erro
 	if err != nil {
 		return nil, fault.As(fault.Invalid, err)
 	}
-	p := &csvPlan{SheetRequest: q}
-	p.result.NotApplied, p.result.Refused = []string{}, faults.Count-len(faults.First)
+	p := &csvPlan{request: q, revokes: map[string][]*logpb.Cert{}}
+	p.Plan = importplan.Plan{Existing: q.Existing, Passwords: q.Passwords, Totals: &p.result.UserImportResult, Faults: faults}
+	if len(q.Roles) > 0 {
+		p.Roles = &q.Roles
+	}
+	if !q.Passwords && !q.Certs {
+		p.NoPassword = sheet.ErrNoPassword
+	}
 	for _, note := range s.Notes {
 		p.result.Notes = append(p.result.Notes, note.Error())
 		p.result.NoteCodes = append(p.result.NoteCodes, fault.CodedOf(note))
 	}
-	for _, f := range faults.First {
-		p.refuseRow(f.Line, f.Err)
-	}
-	names, version := sheet.CertNames{}, sha256.New()
+	version := sha256.New()
 	for _, u := range s.Users {
 		rec := state.User(u.Name)
 		fmt.Fprintln(version, fsm.UserVersion(rec))
-		row := p.planRow(u, rec != nil, state, now)
-		switch {
-		case auth.ValidRoles(row.Roles) != nil:
-			p.refuseRow(u.Line, errors.New("has too many roles together with those for every row"))
-		case !row.untouched && p.hasUnrequestedAPIRole(row.Roles, rec):
-			p.refuseRow(u.Line, fault.RowAPIRole.New())
-		case !row.exists && u.LacksPassword() && !q.Passwords && !q.Certs:
-			p.refuseRow(u.Line, sheet.ErrNoPassword)
-		default:
-			if err := names.Add(u); row.issuesCert && err != nil {
-				p.refuseRow(u.Line, err)
-				continue
-			}
-			p.rows = append(p.rows, row)
+		row := &importplan.Row{User: u, Exists: rec != nil, HasPassword: rec.GetHash() != "", AddOnly: rec == nil}
+		if !p.Keeps(row) && p.hasUnrequestedAPIRole(row.Roles, rec) {
+			p.Faults.Add(u.Line, fault.RowAPIRole.New())
+			continue
 		}
+		if q.Certs && !p.Keeps(row) {
+			p.planCert(row, state.CertsOf(u.Name), now)
+		}
+		p.Add(row)
+	}
+	p.result.NotApplied, p.result.Refused = []string{}, p.Faults.Count
+	for _, f := range p.Faults.First {
+		coded := fault.CodedOf(fault.Public(fault.As(fault.Invalid, f.Err)))
+		p.refused = append(p.refused, api.SheetRow{Line: f.Line, Action: api.SheetRefused, Reason: f.Err.Error(), Coded: coded})
 	}
 	slices.SortFunc(p.refused, func(a, b api.SheetRow) int { return cmp.Compare(a.Line, b.Line) })
 	p.result.Version = hex.EncodeToString(version.Sum(nil)[:12])
@@ -391,59 +343,31 @@ func parseCSV(q api.SheetRequest) (*sheet.Sheet, sheet.Faults, error) {
 // does not name. CSV files come from suppliers, and their rows are rarely all read.
 func (p *csvPlan) hasUnrequestedAPIRole(roles []string, rec *logpb.User) bool {
 	return slices.ContainsFunc(slices.Concat(roles, rec.GetRoles()), func(role string) bool {
-		return api.UserRole([]string{role}) != "" && !slices.Contains(p.Roles, role)
+		return api.UserRole([]string{role}) != "" && !slices.Contains(p.request.Roles, role)
 	})
 }
 
-func (p *csvPlan) refuseRow(line int, reason error) {
-	if p.result.Refused++; len(p.refused) < api.MaxSheetListed {
-		coded := fault.CodedOf(fault.Public(fault.As(fault.Invalid, reason)))
-		p.refused = append(p.refused, api.SheetRow{Line: line, Action: api.SheetRefused, Reason: reason.Error(), Coded: coded})
-	}
-}
-
-func (p *csvPlan) planRow(u sheet.User, known bool, state userStore, now time.Time) csvRow {
-	u.AddRoles(p.Roles)
-	row := csvRow{User: u, exists: known, untouched: known && p.Existing == api.ExistingKeep}
+// planCert decides whether a user that has these certificates gets a new one, and which of them it replaces.
+func (p *csvPlan) planCert(row *importplan.Row, certs []*logpb.Cert, now time.Time) {
+	valid := slices.DeleteFunc(certs, func(c *logpb.Cert) bool { return ca.ToAPICert(c).StateAt(now) != api.CertValid })
 	replace := p.Existing == api.ExistingReplace
-	row.newPassword = p.Passwords && u.LacksPassword() && (!known || replace)
-	if p.Certs && !row.untouched {
-		valid := slices.DeleteFunc(state.CertsOf(u.Name), func(c *logpb.Cert) bool { return ca.ToAPICert(c).StateAt(now) != api.CertValid })
-		if row.issuesCert = !known || replace || len(valid) == 0; replace {
-			row.revokes = valid
-		}
-	}
-	return row
-}
-
-// importEntry converts the row. While a password is yet to be generated, Password and NoPassword are unset.
-func (row *csvRow) importEntry() api.UserEntry {
-	return api.UserEntry{
-		Name: row.Name, Password: row.Password, Hash: row.Hash, Roles: row.Roles, Expires: row.Expiry(), Description: row.Description,
-		NoPassword: row.LacksPassword() && !row.newPassword,
+	if row.NewCert = !row.Exists || replace || len(valid) == 0; replace {
+		p.revokes[row.Name] = valid
 	}
 }
 
-// adjustOutcome counts a generated password or certificate as a change of an existing user.
-func (row *csvRow) adjustOutcome(o api.UserOutcome) api.UserOutcome {
-	if !row.exists || row.untouched {
-		return o
-	}
-	if row.newPassword && !slices.Contains(o.Differs, "password") {
+// countCredentialsAsChange counts a generated password or certificate as a change of an existing user.
+func (p *csvPlan) countCredentialsAsChange(row *importplan.Row) {
+	o := &row.Outcome
+	if row.Exists && row.NewPassword && !slices.Contains(o.Differs, "password") {
 		o.Differs = append([]string{"password"}, o.Differs...)
 	}
-	if row.issuesCert {
+	if row.Exists && row.NewCert {
 		o.Differs = append(o.Differs, "certificate")
 	}
-	if len(o.Differs) > 0 {
+	if o.Action == api.UserUnchanged && len(o.Differs) > 0 {
 		o.Action = api.UserChanged
-	}
-	return o
-}
-
-func (p *csvPlan) clearSecrets() {
-	clear(p.File)
-	for _, row := range p.rows {
-		clear(row.Password)
+		p.result.Unchanged--
+		p.result.Changed++
 	}
 }

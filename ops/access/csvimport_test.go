@@ -42,6 +42,7 @@ func (s *sheetSite) importUsers(_ context.Context, r api.UserImport) (out api.Us
 			e.Hash, _ = s.HashUnlessSame(u.Hash, e.Password)
 		}
 		put, outcome := PlanUser(r, e, u, known)
+		out.Count(outcome)
 		if out.Users = append(out.Users, outcome); put != nil && !r.DryRun {
 			s.MustPropose(UserItem(put))
 		}
@@ -62,10 +63,10 @@ func (s *sheetSite) issue(_ context.Context, r api.CertRequest) (api.IssuedCert,
 	return api.IssuedCert{CertPEM: []byte("cert"), KeyPEM: []byte("key"), CAPEM: []byte("ca")}, nil
 }
 
-func (s *sheetSite) revoke(_ context.Context, row *csvRow) error {
+func (s *sheetSite) revoke(_ context.Context, certs []*logpb.Cert) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, c := range row.revokes {
+	for _, c := range certs {
 		s.MustPropose(ca.RevokeCommand(c))
 	}
 	return nil
@@ -79,7 +80,8 @@ func (s *sheetSite) open(text string, q api.SheetRequest, dryRun bool) (run *csv
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	return &csvImport{csvPlan: p, dryRun: dryRun, importUsers: s.importUsers, issue: s.issue, revoke: s.revoke, yield: func(e api.SheetEvent) error {
+	p.DryRun = dryRun
+	return &csvImport{csvPlan: p, importUsers: s.importUsers, issue: s.issue, revoke: s.revoke, yield: func(e api.SheetEvent) error {
 		all.Rows, all.Credentials = append(all.Rows, e.Rows...), append(all.Credentials, e.Credentials...)
 		return nil
 	}}, all
@@ -131,7 +133,7 @@ func TestSheetRefusesRowsWithoutQuotingThem(t *testing.T) {
 	for _, r := range run.refused {
 		lines = append(lines, r.Line)
 	}
-	if err := run.checkImportable(); fault.KindOf(err) != fault.Invalid || !cmp.Equal(lines, []int{3, 4, 5}) || run.result.Refused != 3 || len(run.rows) != 2 {
+	if err := run.checkImportable(); fault.KindOf(err) != fault.Invalid || !cmp.Equal(lines, []int{3, 4, 5}) || run.result.Refused != 3 || len(run.Rows) != 2 {
 		t.Errorf("refused %+v: %v", run.refused, err)
 	}
 	report := fmt.Sprint(run.refused)

@@ -130,10 +130,11 @@ var layers = []layer{
 	{dir: "connector", uses: slices.Concat(connectorParts, []string{"internal/dutycycle", "mqtt/codec", "mqtt/client", "internal/dial", "test/support/rawmqtt", "cluster", "broker", "api", "test/support/sparkplugtest"}, core)},
 	{dir: "admin/syslog", uses: append([]string{"api", "internal/escape", "internal/process"}, core...)},
 	{dir: "node/lockout", uses: append([]string{"api", "cluster/ca", "config", "tls"}, core...)},
+	{dir: "ops/access/importplan", pure: true, uses: []string{"api", "auth", "auth/sheet", "internal/fault"}},
 	{dir: "ops/manifest", uses: append([]string{"api", "connector/spec", "internal/textfile"}, core...)},
 	{dir: "ops/explore", uses: append([]string{"api", "broker", "cluster", "connector/sparkplug", "mqtt/codec", "test/support/sparkplugtest"}, core...)},
 	{dir: "test/support/opstest", uses: append([]string{"ops/change", "api", "cluster"}, core...)},
-	{dir: "ops", uses: append([]string{"internal/floating", "docs", "ops/s3store", "test/support/opstest", "ops/explore", "auth/sheet", "history/receipts", "history", "ops/manifest", "internal/textfile", "mqtt/codec", "connector/spec", "connector/mapping", "internal/dutycycle", "connector", "cluster/ca/est", "alarm", "admin/syslog", "login", "bootstrap", "cluster/membership", "cluster/diskspace", "cluster/ca", "internal/datadir", "config", "cluster", "broker", "cluster/consensus", "cluster/mesh", "admin", "api", "tls", "fsm/backup", "internal/escape"}, core...)},
+	{dir: "ops", uses: append([]string{"internal/floating", "docs", "ops/s3store", "test/support/opstest", "ops/explore", "ops/access/importplan", "auth/sheet", "history/receipts", "history", "ops/manifest", "internal/textfile", "mqtt/codec", "connector/spec", "connector/mapping", "internal/dutycycle", "connector", "cluster/ca/est", "alarm", "admin/syslog", "login", "bootstrap", "cluster/membership", "cluster/diskspace", "cluster/ca", "internal/datadir", "config", "cluster", "broker", "cluster/consensus", "cluster/mesh", "admin", "api", "tls", "fsm/backup", "internal/escape"}, core...)},
 	{dir: "node", uses: append([]string{"internal/floating", "node/lockout", "test/support/rawmqtt", "alarm", "history", "mqtt/codec", "ops", "connector", "cluster/ca/est", "login", "bootstrap", "cluster/membership", "cluster/diskspace", "cluster/ca", "internal/datadir", "config", "cluster", "broker", "cluster/consensus", "cluster/mesh", "cluster/gossip", "admin", "api", "tls", "fsm/backup", "auth/mechanism", "internal/escape", "internal/textfile"}, core...)},
 	// Programs that are started on this machine, and clusters of nodes among them.
 	{dir: "internal/poll", pure: true},
@@ -150,7 +151,7 @@ var layers = []layer{
 	// The command line: what all verbs share, verbs of one subject each, and the program.
 	{dir: "cmd/mqcluster/cli", uses: []string{"alarm", "internal/datadir", "config", "api", "internal/fault", "tls", "internal/escape", "internal/textfile"}},
 	{dir: "cmd/mqcluster/reference", uses: []string{"cmd/mqcluster/cli", "config", "fsm"}},
-	{dir: "cmd/mqcluster/access", uses: []string{"auth/sheet", "mqtt/topics", "cmd/mqcluster/cli", "config", "api", "tls", "auth", "fsm", "internal/atomicfile", "internal/fault"}},
+	{dir: "cmd/mqcluster/access", uses: []string{"ops/access/importplan", "auth/sheet", "mqtt/topics", "cmd/mqcluster/cli", "config", "api", "tls", "auth", "fsm", "internal/atomicfile", "internal/fault"}},
 	{dir: "cmd/mqcluster/certs", uses: []string{"cmd/mqcluster/cli", "api", "tls", "internal/atomicfile"}},
 	{dir: "cmd/mqcluster/connectors", uses: []string{"cmd/mqcluster/cli", "api", "connector/spec", "fsm", "auth", "mqtt/topics", "internal/fault", "internal/problems", "internal/textfile"}},
 	{dir: "migrate", uses: []string{"connector/spec", "internal/atomicfile", "internal/fault", "config", "api", "migrate/mosquitto", "internal/textfile", "fsm", "auth", "tls", "mqtt/topics", "mqtt/tenancy"}},

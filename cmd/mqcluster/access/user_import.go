@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -18,12 +19,6 @@ import (
 
 // maxImportBytes limits the size of a user file. It allows about two million users with password hashes.
 const maxImportBytes = 256 << 20
-
-// These are the values of --existing.
-const (
-	existingKeep   = "keep"
-	existingUpdate = "update"
-)
 
 type importFlags struct {
 	sheet.Options
@@ -103,13 +98,13 @@ run with the same directory resumes where the first one stopped.`,
 // allowEmptyPasswords derives from the flags the parser options that decide which rows may lack a password.
 func (o *importFlags) allowEmptyPasswords() {
 	o.PasswordOptional = o.passwords || o.certs || o.noPassword
-	o.EmptyPasswordCells = o.existing == existingUpdate
+	o.EmptyPasswordCells = o.existing == api.ExistingUpdate
 }
 
 func (o *importFlags) validate(cmd *cobra.Command) error {
 	o.allowEmptyPasswords()
 	switch generates := o.passwords || o.certs; {
-	case o.existing != "" && o.existing != existingKeep && o.existing != existingUpdate:
+	case o.existing != "" && o.existing != api.ExistingKeep && o.existing != api.ExistingUpdate:
 		return cli.Usagef("--existing is %q: use keep or update", o.existing)
 	case generates && o.dir == "":
 		return cli.Usagef("generated passwords and certificates need a directory: add --dir")
@@ -128,14 +123,14 @@ func (o *importFlags) validate(cmd *cobra.Command) error {
 	return cli.Exclusive(cmd, false, "generate-passwords", "no-password")
 }
 
-// keepsExisting reports whether the import leaves existing users unchanged. Without --existing, only a plain
+// existingFor returns what the import does with existing users. Without --existing, only a plain
 // NAME:PASSWORD file updates them, because scripts rely on that to change passwords.
-func (o *importFlags) keepsExisting(s *sheet.Sheet) bool {
-	if o.existing != "" {
-		return o.existing == existingKeep
+func (o *importFlags) existingFor(s *sheet.Sheet) string {
+	hasForeignHash := slices.ContainsFunc(s.Users, func(u sheet.User) bool { return auth.Foreign(u.Hash) })
+	if s.Format != sheet.FormatLines || o.PasswordOptional || hasForeignHash {
+		return cmp.Or(o.existing, api.ExistingKeep)
 	}
-	return s.Format != sheet.FormatLines || o.PasswordOptional ||
-		slices.ContainsFunc(s.Users, func(u sheet.User) bool { return auth.Foreign(u.Hash) })
+	return cmp.Or(o.existing, api.ExistingUpdate)
 }
 
 func importFile(cmd *cobra.Command, r *cli.Remote, path string, o importFlags) error {

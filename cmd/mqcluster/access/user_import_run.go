@@ -13,6 +13,9 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/auth/sheet"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/ops/access/importplan"
 )
 
 // importBatchSize is the number of users in one request. A node takes a few seconds to hash their passwords.
@@ -21,32 +24,24 @@ const importBatchSize = 100
 // importRun holds the state of one run of user import.
 type importRun struct {
 	importFlags
-	remote       *cli.Remote
-	client       *api.Client
-	progress     *cli.Progress
-	files        *importDir  // nil if nothing is generated
-	cas          api.CACerts // set if certificates are generated
-	keepExisting bool
-	rows         []*importRow
-	fresh        []*importRow // those whose passwords this run has generated
-	result       importResult
+	remote   *cli.Remote
+	client   *api.Client
+	progress *cli.Progress
+	files    *importDir  // nil if nothing is generated
+	cas      api.CACerts // set if certificates are generated
+	file     *sheet.Sheet
+	plan     importplan.Plan
+	rows     []*importRow // one for each row of the plan
+	fresh    []*importRow // those whose passwords this run has generated
+	result   importResult
 }
 
-// importRow is one user from the file, with the outcome of its import.
+// importRow is one user from the file, with what earlier runs have saved for it.
 type importRow struct {
-	sheet.User
-	outcome api.UserOutcome
-	cert    savedCert
-	removed bool // The user was removed after an earlier run, and is not added again.
-	// keepsPassword is set if the row has no password and updates an existing user.
-	keepsPassword bool
-	// nameTaken is set if the row has no password and names an existing user that must not be changed.
-	nameTaken bool
-	// certOnly is set if the user will have no password after the import.
-	certOnly bool
-	// generated is set if the password is not from the file. Such a password must never replace an existing one.
-	generated bool
-	wasSaved  bool // An earlier run generated the password.
+	*importplan.Row
+	cert     savedCert
+	removed  bool // The user was removed after an earlier run, and is not added again.
+	wasSaved bool // An earlier run generated the password.
 }
 
 // importResult is what user import -o json prints.
@@ -59,21 +54,19 @@ type importResult struct {
 }
 
 func newImportRun(r *cli.Remote, s *sheet.Sheet, o importFlags) *importRun {
-	run := &importRun{importFlags: o, remote: r, progress: cli.NewProgress(r.Err), keepExisting: o.keepsExisting(s)}
+	run := &importRun{importFlags: o, remote: r, progress: cli.NewProgress(r.Err), file: s}
 	run.result.NotApplied, run.result.DryRun = []string{}, o.dryRun
-	for _, u := range s.Users {
-		if o.roles != nil && u.Roles != nil {
-			u.AddRoles(*o.roles)
-		}
-		run.rows = append(run.rows, &importRow{User: u})
+	run.plan = importplan.Plan{
+		Roles: o.roles, Existing: o.existingFor(s), Passwords: o.passwords, DryRun: o.dryRun, Totals: &run.result.UserImportResult,
+	}
+	if !o.PasswordOptional {
+		run.plan.NoPassword = fmt.Errorf("is a new user and %w", sheet.ErrNoPassword)
 	}
 	return run
 }
 
 func (run *importRun) close() {
-	for _, row := range run.rows {
-		clear(row.Password)
-	}
+	run.plan.ClearPasswords()
 	if run.files != nil {
 		run.files.close()
 	}
@@ -82,24 +75,8 @@ func (run *importRun) close() {
 // run performs the import. It makes every check before the first change, and saves each generated secret
 // before it sends it to the cluster.
 func (run *importRun) run(ctx context.Context) error {
-	if err := run.checkRoles(); err != nil {
+	if err := run.prepare(ctx); err != nil {
 		return fmt.Errorf("nothing was imported: %w", err)
-	}
-	if err := run.markExistingUsers(ctx); err != nil {
-		return fmt.Errorf("nothing was imported: %w", err)
-	}
-	if run.certs {
-		if err := run.prepareCerts(ctx); err != nil {
-			return fmt.Errorf("nothing was imported: %w", err)
-		}
-	}
-	if err := run.checkTenants(ctx); err != nil {
-		return fmt.Errorf("nothing was imported: %w", err)
-	}
-	if run.passwords {
-		if err := run.generatePasswords(ctx); err != nil {
-			return fmt.Errorf("nothing was imported: %w", err)
-		}
 	}
 	if err := errors.Join(run.sendBatches(ctx), run.discardUnusedPasswords()); err != nil || !run.certs {
 		return err
@@ -111,53 +88,80 @@ func callNode[Q, A any](ctx context.Context, run *importRun, do api.Do[Q, A], re
 	return cli.CallPaced(ctx, run.remote, do, request)
 }
 
-// markExistingUsers marks the rows that have no password and name an existing user. A new user without a
-// password is an error, unless a flag says how it logs in.
-func (run *importRun) markExistingUsers(ctx context.Context) error {
-	if run.noPassword && !run.certs || !slices.ContainsFunc(run.rows, (*importRow).LacksPassword) {
-		return nil
-	}
-	users, err := callNode(ctx, run, run.client.FindUsers, api.UserQuery{})
+// prepare makes the checks, and then generates and saves the passwords.
+func (run *importRun) prepare(ctx context.Context) error {
+	tenants, users, err := run.listExisting(ctx)
 	if err != nil {
 		return err
 	}
-	hasPassword := make(map[string]bool, len(users))
-	for _, u := range users {
-		hasPassword[u.Name] = u.HasPassword
+	if err := run.planRows(users, len(tenants) > 0); err != nil {
+		return err
 	}
-	var errs []error
-	for _, row := range run.rows {
-		has, exists := hasPassword[row.Name]
-		row.certOnly = row.LacksPassword() && !has && (exists || !run.passwords)
-		switch {
-		case !row.LacksPassword():
-		case exists:
-			row.nameTaken, row.keepsPassword = run.keepExisting, !run.keepExisting
-		case !run.PasswordOptional:
-			errs = append(errs, fmt.Errorf("line %d is a new user and %w", row.Line, sheet.ErrNoPassword))
+	if run.certs {
+		if err := run.prepareCerts(ctx); err != nil {
+			return err
 		}
 	}
-	if more := len(errs) - maxListedLines; more > 0 {
-		errs = append(errs[:maxListedLines], fmt.Errorf("and %d more", more))
+	if err := run.checkQuota(tenants); err != nil || !run.passwords {
+		return err
 	}
-	return errors.Join(errs...)
+	return run.generatePasswords(ctx)
 }
 
-// checkRoles refuses a row that has too many roles together with those of --role.
-func (run *importRun) checkRoles() error {
+// listExisting returns the tenants, and the users by name, if the import needs them. A node would notice a tenant's user
+// or quota only at the batch in question, when passwords are saved and the earlier batches are stored.
+func (run *importRun) listExisting(ctx context.Context) (tenants []api.Tenant, users map[string]api.User, err error) {
+	target := run.client.Tenant
+	run.client.Tenant = "" // Only the park can import users, and it sees them all.
+	defer func() { run.client.Tenant = target }()
+	if len(run.file.Users) > importBatchSize || run.files != nil {
+		tenants, err = callNode(ctx, run, func(ctx context.Context, _ api.None) ([]api.Tenant, error) {
+			return run.client.ListTenants(ctx)
+		}, api.None{})
+	}
+	lacksPassword := !run.noPassword && slices.ContainsFunc(run.file.Users, func(u sheet.User) bool { return u.LacksPassword() })
+	if err != nil || len(tenants) == 0 && !lacksPassword && !run.certs {
+		return nil, nil, err
+	}
+	list, err := callNode(ctx, run, run.client.FindUsers, api.UserQuery{})
+	users = make(map[string]api.User, len(list))
+	for _, u := range list {
+		users[u.Name] = u
+	}
+	return tenants, users, err
+}
+
+// planRows adds the users of the file to the plan, and fails if one of them cannot be imported.
+func (run *importRun) planRows(users map[string]api.User, checkTenant bool) error {
+	if err := auth.ValidRoles(*cmp.Or(run.roles, new([]string))); err != nil {
+		return err
+	}
+	for _, u := range run.file.Users {
+		stored, exists := users[u.Name]
+		if checkTenant && exists && stored.Tenant != run.client.Tenant {
+			return fmt.Errorf("line %d: %w", u.Line, fault.TenantDiffers.New(u.Name))
+		}
+		row := &importplan.Row{User: u, Exists: exists, HasPassword: stored.HasPassword, NewCert: run.certs}
+		run.plan.Add(row)
+		run.rows = append(run.rows, &importRow{Row: row})
+	}
+	return run.plan.Faults.Err()
+}
+
+// checkQuota refuses a file that would exceed its tenant's quota of users.
+func (run *importRun) checkQuota(tenants []api.Tenant) error {
+	var added int64
 	for _, row := range run.rows {
-		if err := auth.ValidRoles(row.Roles); err != nil {
-			return fmt.Errorf("line %d: %w", row.Line, err)
+		if !row.Exists && !row.removed {
+			added++
+		}
+	}
+	for _, t := range tenants {
+		if limit := t.Quotas.Users; t.Name == run.client.Tenant && limit > 0 && added > 0 && t.Used.Users+added > limit {
+			return fault.TenantQuota.New(t.Name, fsm.QuotaUsers, limit)
 		}
 	}
 	return nil
-}
-
-func (row *importRow) apiEntry() api.UserEntry {
-	return api.UserEntry{
-		Name: row.Name, Password: row.Password, Hash: row.Hash, NoPassword: row.LacksPassword(), Roles: row.Roles, Expires: row.Expiry(),
-		Description: row.Description,
-	}
 }
 
 // generatePasswords gives each new user without a password the one from an earlier run, or a
@@ -173,17 +177,16 @@ func (run *importRun) generatePasswords(ctx context.Context) error {
 	}
 	for _, row := range run.rows {
 		switch {
-		case !row.LacksPassword() || row.keepsPassword || row.removed:
+		case !row.LacksPassword() || run.updates(row) || row.removed:
 		case saved[row.Name] != nil:
 			// If the name is taken, the node compares the password to see whether an earlier run added the user.
 			// A new user gets the slow hash, because the file may have been edited.
-			row.Password, row.generated, row.wasSaved = saved[row.Name], true, true
-		case row.nameTaken:
-			row.outcome = api.UserOutcome{Name: row.Name, Action: api.UserSkipped, Differs: []string{"password"}}
-			run.result.Count(row.outcome)
+			row.Password, row.wasSaved = saved[row.Name], true
+		case row.Exists:
+			row.Outcome = api.UserOutcome{Name: row.Name, Action: api.UserSkipped, Differs: []string{"password"}}
+			run.result.Count(row.Outcome)
 		default:
 			row.GeneratePassword(minLength)
-			row.generated = true
 			run.fresh = append(run.fresh, row)
 		}
 	}
@@ -197,87 +200,55 @@ func (run *importRun) generatePasswords(ctx context.Context) error {
 // They have never been valid, and could otherwise end up on devices.
 func (run *importRun) discardUnusedPasswords() error {
 	generated := len(run.fresh)
-	run.fresh = slices.DeleteFunc(run.fresh, (*importRow).skipped)
+	run.fresh = slices.DeleteFunc(run.fresh, (*importRow).Skipped)
 	if run.result.Passwords = len(run.fresh); run.dryRun || len(run.fresh) == generated {
 		return nil
 	}
 	return run.files.savePasswords(run.fresh)
 }
 
-// batches splits the rows into requests. Rows with generated passwords are kept apart from rows that update,
-// so that they cannot overwrite a user that was added in the meantime.
-func (run *importRun) batches(rows []*importRow) [][]*importRow {
-	var adding, updating []*importRow
-	for _, row := range rows {
-		if run.mustNotUpdate(row) {
-			adding = append(adding, row)
-		} else {
-			updating = append(updating, row)
-		}
-	}
-	return slices.AppendSeq(slices.Collect(slices.Chunk(adding, importBatchSize)), slices.Chunk(updating, importBatchSize))
-}
-
-func (run *importRun) mustNotUpdate(row *importRow) bool { return run.keepExisting || row.generated }
+// updates reports whether the row may change a user that exists.
+func (run *importRun) updates(row *importRow) bool { return row.Exists && !run.plan.Keeps(row.Row) }
 
 func (run *importRun) sendBatches(ctx context.Context) error {
-	rows := slices.DeleteFunc(slices.Clone(run.rows), (*importRow).skipped)
-	total, done := &run.result, 0
-	for _, batch := range run.batches(rows) {
+	importUsers := func(ctx context.Context, request api.UserImport) (api.UserImportResult, error) {
+		return callNode(ctx, run, run.client.ImportUsers, request)
+	}
+	rows, done := slices.DeleteFunc(slices.Clone(run.plan.Rows), (*importplan.Row).Skipped), 0
+	for batch := range slices.Chunk(rows, importBatchSize) {
 		run.progress.Update("users: %d of %d", done, len(rows))
-		request := api.UserImport{Roles: run.roles, KeepExisting: run.mustNotUpdate(batch[0]), DryRun: run.dryRun}
-		for _, row := range batch {
-			request.Users = append(request.Users, row.apiEntry())
-		}
-		result, err := callNode(ctx, run, run.client.ImportUsers, request)
-		if i, reason := api.RefusedEntry(err); reason != nil && i < len(batch) {
-			err = fmt.Errorf("line %d: %w", batch[i].Line, reason)
-		}
-		switch {
+		n, err := run.plan.Send(ctx, batch, importUsers)
+		switch done += n; {
 		case err != nil && run.dryRun:
 			return err
 		case err != nil:
 			return fmt.Errorf("%d of %d users were imported: %w", done, len(rows), err)
 		}
-		total.Added += result.Added
-		total.Changed += result.Changed
-		total.Unchanged += result.Unchanged
-		total.Skipped += result.Skipped
-		if result.Index > 0 { // The index is 0 if the batch changed nothing.
-			result.Warnings = slices.Compact(append(total.Warnings, result.Warnings...))
-			total.Change = result.Change
-		}
-		for i := range min(len(batch), len(result.Users)) {
-			batch[i].outcome = result.Users[i]
-		}
-		done += len(batch)
 	}
 	return nil
 }
 
-func (row *importRow) skipped() bool { return row.outcome.Action == api.UserSkipped }
-
 func (run *importRun) printResult() error {
 	r, total := run.remote, &run.result
 	for _, row := range run.rows {
-		if row.outcome.Action != "" && (run.dryRun || row.skipped()) {
-			total.Users = append(total.Users, row.outcome)
+		if row.Outcome.Action != "" && (run.dryRun || row.Skipped()) {
+			total.Users = append(total.Users, row.Outcome)
 		}
-		if row.outcome.Reason != "" && !row.removed {
-			fmt.Fprintf(r.Err, "warning: line %d: skipped because %s\n", row.Line, cli.Printable(row.outcome.Reason))
+		if row.Outcome.Reason != "" && !row.removed {
+			fmt.Fprintf(r.Err, "warning: line %d: skipped because %s\n", row.Line, cli.Printable(row.Outcome.Reason))
 		}
 	}
 	run.warnAboutRows("the expiry time has passed, so the user cannot log in", func(row *importRow) bool {
-		return row.Expires != nil && !row.skipped() && auth.User{Expires: *row.Expires}.Expired(time.Now())
+		return row.Expires != nil && !row.Skipped() && auth.User{Expires: *row.Expires}.Expired(time.Now())
 	})
 	run.warnAboutRows("skipped because the user already exists with different settings, or another import has just added it: use --existing update to change it (empty cells keep their current values)", func(row *importRow) bool {
-		return row.skipped() && row.outcome.Reason == ""
+		return row.Skipped() && row.Outcome.Reason == ""
 	})
 	run.warnAboutRows("the user already exists and keeps its current password, even if "+passwordsFile+" lists another: use mqcluster user passwd to change it", func(row *importRow) bool {
-		return run.passwords && row.keepsPassword
+		return run.passwords && row.LacksPassword() && run.updates(row)
 	})
 	run.warnAboutRows("the password in "+passwordsFile+" does not work, because the user has another one: do not give it to a device", func(row *importRow) bool {
-		return row.wasSaved && row.skipped() && slices.Contains(row.outcome.Differs, "password")
+		return row.wasSaved && row.Skipped() && slices.Contains(row.Outcome.Differs, "password")
 	})
 	run.warnAboutSavedCerts()
 	unprinted := total.Warned
@@ -296,7 +267,7 @@ func (run *importRun) printResult() error {
 	return cli.CheckApplied(total.Change)
 }
 
-// maxListedLines is the most line numbers that a warning or an error lists.
+// maxListedLines is the most line numbers that a warning lists.
 const maxListedLines = 10
 
 // warnAboutRows prints one warning with the line numbers of the rows for which applies is true, if any.
@@ -323,11 +294,7 @@ func (run *importRun) warnAboutRows(text string, applies func(*importRow) bool) 
 func (run *importRun) printPlan() {
 	t := run.remote.Table("LINE NAME ACTION DIFFERS ROLES EXPIRES")
 	for _, row := range run.rows {
-		roles := row.Roles
-		if roles == nil && run.roles != nil {
-			roles = *run.roles
-		}
-		t.Row(row.Line, row.Name, row.outcome.Action, strings.Join(row.outcome.Differs, ","), strings.Join(roles, ","), row.apiEntry().Expires)
+		t.Row(row.Line, row.Name, row.Outcome.Action, strings.Join(row.Outcome.Differs, ","), strings.Join(row.Roles, ","), row.Expiry())
 	}
 	t.Flush()
 }

@@ -45,22 +45,14 @@ func (run *importRun) inspectSavedCerts(ctx context.Context) error {
 	for _, c := range certs {
 		records[c.Serial] = c
 	}
-	users, err := run.client.FindUsers(ctx, api.UserQuery{})
-	if err != nil {
-		return err
-	}
-	exists := make(map[string]bool, len(users))
-	for _, u := range users {
-		exists[u.Name] = true
-	}
 	for _, row := range run.rows {
 		if row.cert, err = run.files.inspectCert(row.Name, cas, records); err != nil {
 			return fmt.Errorf("line %d: %w: move the user's certificate and key elsewhere, or choose another --dir", row.Line, err)
 		}
 		// Adding a removed user again would let its device back in with the old password.
-		if row.removed = row.cert == certInvalid && !exists[row.Name]; row.removed {
-			row.outcome = api.UserOutcome{Name: row.Name, Action: api.UserSkipped, Reason: removedReason}
-			run.result.Count(row.outcome)
+		if row.removed = row.cert == certInvalid && !row.Exists; row.removed {
+			row.Outcome = api.UserOutcome{Name: row.Name, Action: api.UserSkipped, Reason: removedReason}
+			run.result.Count(row.Outcome)
 		}
 	}
 	return nil

@@ -50,7 +50,7 @@ func TestRepeatedImportLeavesSavedCertificates(t *testing.T) {
 		}},
 		{name: "restored", warning: "line 2: the saved certificate is kept", restored: true, change: func(n *importNode, _ string) { n.certs = nil; clear(n.passwords) }},
 	} {
-		for _, existing := range []string{existingKeep, existingUpdate} {
+		for _, existing := range []string{api.ExistingKeep, api.ExistingUpdate} {
 			n := newImportNode(t)
 			var err error
 			if n.ca, err = mtls.NewCA("0123456789abcdef", time.Now().Add(-24*time.Hour)); err != nil {
@@ -79,7 +79,7 @@ func TestRepeatedImportLeavesSavedCertificates(t *testing.T) {
 }
 
 func TestRepeatedImportKeepsAChangedPassword(t *testing.T) {
-	for existing, warning := range map[string]string{"": "does not work", existingUpdate: "keeps its current password"} {
+	for existing, warning := range map[string]string{"": "does not work", api.ExistingUpdate: "keeps its current password"} {
 		n := newImportNode(t)
 		o := importFlags{passwords: true, certs: true, dir: t.TempDir(), existing: existing}
 		n.mustLoad(t, "name\na", o)

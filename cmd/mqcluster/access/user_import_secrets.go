@@ -139,12 +139,6 @@ const caFile = "ca.pem"
 // prepareCerts checks in advance for anything that would stop the issuing of certificates halfway, and marks
 // the rows that have a certificate from an earlier run.
 func (run *importRun) prepareCerts(ctx context.Context) error {
-	names := sheet.CertNames{}
-	for _, row := range run.rows {
-		if err := names.Add(row.User); err != nil {
-			return fmt.Errorf("line %d %w", row.Line, err)
-		}
-	}
 	ctx, cancel := context.WithTimeout(ctx, run.remote.Timeout)
 	defer cancel()
 	cas, err := run.client.CA(ctx)
@@ -154,7 +148,7 @@ func (run *importRun) prepareCerts(ctx context.Context) error {
 	if err := run.files.checkSavedCA(cas.DevicePEM); err != nil {
 		return err
 	}
-	if cas.NeedsPassword && slices.ContainsFunc(run.rows, func(row *importRow) bool { return row.certOnly }) {
+	if cas.NeedsPassword && run.plan.HasCertOnlyUser() {
 		cas.Warn(fault.PasswordAlsoNeeded.New())
 	}
 	run.cas = cas
@@ -181,7 +175,7 @@ func (d *importDir) checkSavedCA(current []byte) error {
 func (run *importRun) issueCerts(ctx context.Context) error {
 	var rows []*importRow
 	for _, row := range run.rows {
-		if row.cert == certMissing && !row.skipped() {
+		if row.cert == certMissing && !row.Skipped() {
 			rows = append(rows, row)
 		}
 	}

@@ -192,9 +192,9 @@ func TestImportKeepsExistingUsers(t *testing.T) {
 		text, existing, want string
 	}{
 		{"name,password\na,new", "", "old"},
-		{"name,password\na,new", existingUpdate, "new"},
+		{"name,password\na,new", api.ExistingUpdate, "new"},
 		{"a:new", "", "new"},
-		{"a:new", existingKeep, "old"},
+		{"a:new", api.ExistingKeep, "old"},
 		{"a:new\nb:" + bcrypt, "", "old"},
 	} {
 		n := newImportNode(t)
@@ -303,7 +303,7 @@ func TestImportEmptyCellKeepsPassword(t *testing.T) {
 	saved := n.passwords["m2"]
 	delete(n.passwords, "m2") // as if the import had stopped before it
 
-	o.existing = existingUpdate
+	o.existing = api.ExistingUpdate
 	n.mustLoad(t, text, o, "1 users added, 0 changed, 1 unchanged", "line 2: the user already exists and keeps its current password")
 	o.dir = t.TempDir()
 	n.mustLoad(t, text, o, "2 unchanged", "0 passwords generated")
@@ -317,7 +317,7 @@ func TestImportEmptyCellKeepsPassword(t *testing.T) {
 func TestImportUpdateAcceptsEmptyCells(t *testing.T) {
 	n := newImportNode(t)
 	n.passwords["a"] = "old"
-	o := importFlags{existing: existingUpdate}
+	o := importFlags{existing: api.ExistingUpdate}
 	for text, want := range map[string]string{
 		"name,password\na,\nb,p\nc,": "line 4 is a new user and has no password",
 		"name,new password\na,p":     "without a password column",
@@ -354,7 +354,7 @@ func TestImportCountsTheRolesOfTheFlag(t *testing.T) {
 	}
 	n := newImportNode(t)
 	_, err := n.load("name,password,roles\na,p,\nb,p,own", importFlags{roles: &roles})
-	if err == nil || !strings.HasPrefix(err.Error(), "nothing was imported: line 3: ") || len(n.requests) > 0 {
+	if err == nil || !strings.HasPrefix(err.Error(), "nothing was imported: line 3 has too many roles") || len(n.requests) > 0 {
 		t.Errorf("%v after %d requests", err, len(n.requests))
 	}
 }
