@@ -146,7 +146,7 @@ func (c *fleetCounter) countTopics(ctx context.Context) error {
 		silent := Overdue{About: h.Name, After: h.ExpectEvery}
 		err := c.store.EachWatchedTopic(h, func(t fsm.WatchedTopic) bool {
 			if h.IsSilent(t, c.clusterTime) {
-				silent.add(LastHeard{Name: t.Topic, At: toMillis(c.store.Wall(t.Stamp))})
+				silent.add(LastHeard{Name: t.Topic, At: moment.ToMillis(c.store.Wall(t.Stamp))})
 			}
 			return ctx.Err() == nil
 		})

@@ -27,20 +27,13 @@ func sanitize(text string) string {
 	return auth.Shorten(strings.ToValidUTF8(text, "\uFFFD"), maxTextBytes)
 }
 
-func toMillis(t time.Time) int64 {
-	if t.IsZero() {
-		return 0
-	}
-	return t.UnixMilli()
-}
-
 // toRecord returns the first revision of an alarm, without an ID.
 func toRecord(a *api.Alarm, now time.Time) *logpb.Alarm {
 	rec := &logpb.Alarm{
 		Revision: 1, Key: recordKey(a), Level: a.Level, Kind: a.Kind, Node: a.Node, About: sanitize(a.About), Reason: sanitize(a.Reason),
 		Title: sanitize(a.Title), Text: sanitize(a.Text), TitleZh: sanitize(a.TitleZH), TextZh: sanitize(a.TextZH),
-		Since: toMillis(a.Since), Changed: now.UnixMilli(), Count: uint32(a.Count), Devices: a.Devices, Topics: a.Topics,
-		Latest: toMillis(a.Latest),
+		Since: moment.ToMillis(a.Since), Changed: now.UnixMilli(), Count: uint32(a.Count), Devices: a.Devices, Topics: a.Topics,
+		Latest: moment.ToMillis(a.Latest),
 	}
 	if rec.Since == 0 || rec.Since > rec.Changed {
 		rec.Since = rec.Changed

@@ -184,7 +184,7 @@ func hasSpread(rec *logpb.Alarm, a *api.Alarm, lowest int, now time.Time) bool {
 	due := now.Sub(moment.FromMillis(rec.Changed)) >= minEscalationInterval
 	surgedFrom := func(count int) bool { return a.Count >= max(2*count, count+minSurge) }
 	if isFleetKind(rec.Kind) {
-		return surgedFrom(int(rec.Count)) || due && (toMillis(a.Latest) > rec.Latest || a.Count > int(rec.Count))
+		return surgedFrom(int(rec.Count)) || due && (moment.ToMillis(a.Latest) > rec.Latest || a.Count > int(rec.Count))
 	}
 	recorded := cmp.Or(int(rec.Count), lowest) // An earlier release recorded no count.
 	return surgedFrom(recorded) || due && (a.Count > recorded+recorded/4 || surgedFrom(lowest))

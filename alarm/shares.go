@@ -51,7 +51,7 @@ func (c *fleetCounter) findStalledGroups() error {
 		if g == nil || g.Oldest == 0 {
 			continue
 		}
-		stalled, isExpected := StalledGroup{Name: name, Backlog: int(g.Waiting), Oldest: toMillis(c.store.Wall(g.Oldest))}, false
+		stalled, isExpected := StalledGroup{Name: name, Backlog: int(g.Waiting), Oldest: moment.ToMillis(c.store.Wall(g.Oldest))}, false
 		for _, m := range g.Members {
 			stalled.Backlog, stalled.Connected = stalled.Backlog+m.Held, stalled.Connected || m.Node != "" && !m.Suspended
 			isExpected = isExpected || !c.isRetired(m.Client, m.User, c.now)

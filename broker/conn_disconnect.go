@@ -182,8 +182,7 @@ func (c *client) disconnectForViolation(reason byte, text string) {
 
 // handlePacketError disconnects the client with a reason code if err is a protocol violation.
 func (c *client) handlePacketError(err error) {
-	var e *codec.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*codec.Error](err); ok {
 		c.b.log.Debug("a client violated the protocol", "client", c.id, "err", err)
 		c.disconnectForViolation(e.Reason, e.Text)
 	}

@@ -99,14 +99,13 @@ func (b *Broker) ShedClients(ctx context.Context, n int) int {
 	all = all[:min(n, len(all))]
 	s := b.withWillGrace(fsm.ReasonRebalanced)
 	s.reason = codec.ReasonUseAnotherServer
-	tick := time.NewTicker(shedInterval)
-	defer tick.Stop()
+	tick := time.Tick(shedInterval)
 	for i, c := range all {
 		c.releaseAndDisconnect(s)
 		select {
 		case <-ctx.Done():
 			return i + 1
-		case <-tick.C:
+		case <-tick:
 		}
 	}
 	return len(all)

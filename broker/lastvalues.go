@@ -115,13 +115,12 @@ func newLastValues(capacity int, wall func(int64) time.Time) *LastValues {
 
 // expireLastValues waits until v has not been requested for valuesIdleTimeout, and then discards it.
 func (b *Broker) expireLastValues(v *LastValues) {
-	tick := time.NewTicker(valuesIdleTimeout / 12)
-	defer tick.Stop()
+	tick := time.Tick(valuesIdleTimeout / 12)
 	for time.Since(v.Began)-time.Duration(v.lastRequest.Load()) < valuesIdleTimeout {
 		select {
 		case <-b.ctx.Done():
 			return
-		case <-tick.C:
+		case <-tick:
 		}
 	}
 	b.lastValues.CompareAndSwap(v, nil)

@@ -242,13 +242,12 @@ func (n *publishCounts) ratesByLevel(prefix string, age time.Duration) (sums map
 
 // stopCountingWhenIdle blocks until n has not been queried for countIdleTimeout, and then discards it.
 func (b *Broker) stopCountingWhenIdle(n *publishCounts) {
-	tick := time.NewTicker(countIdleTimeout / 6)
-	defer tick.Stop()
+	tick := time.Tick(countIdleTimeout / 6)
 	for {
 		select {
 		case <-b.ctx.Done():
 			return
-		case <-tick.C:
+		case <-tick:
 		}
 		if n.now().Sub(n.began)-time.Duration(n.queriedAt.Load()) > countIdleTimeout {
 			b.counts.CompareAndSwap(n, nil)

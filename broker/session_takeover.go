@@ -128,9 +128,8 @@ func (b *Broker) finishDisconnect(k connKey) {
 // awaitDisconnects waits, for ShutdownTimeout at most, until all disconnect records are applied. A session
 // without its record counts as connected here, so its will is published when this node is marked as down.
 func (b *Broker) awaitDisconnects() {
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for late := time.Now().Add(b.Config().ShutdownTimeout); time.Now().Before(late) && b.ctx.Err() == nil; <-tick.C {
+	tick := time.Tick(10 * time.Millisecond)
+	for late := time.Now().Add(b.Config().ShutdownTimeout); time.Now().Before(late) && b.ctx.Err() == nil; <-tick {
 		b.mu.RLock()
 		n := len(b.disconnects)
 		b.mu.RUnlock()
@@ -150,8 +149,7 @@ func (b *Broker) awaitDisconnects() {
 // takeoverFlushTimeout has passed, it returns the record for the new claim to carry. It also returns nil if
 // the connection has already ended, or belongs to another user and is left open.
 func (b *Broker) EndForTakeover(ctx context.Context, t Takeover) (*logpb.Release, error) {
-	late := time.NewTimer(takeoverFlushTimeout)
-	defer late.Stop()
+	late := time.After(takeoverFlushTimeout)
 	if err := b.awaitApplied(ctx, t.Epoch.Index()); err != nil {
 		return nil, err
 	}
@@ -172,7 +170,7 @@ func (b *Broker) EndForTakeover(ctx context.Context, t Takeover) (*logpb.Release
 	select {
 	case <-e.done:
 		return nil, nil
-	case <-late.C:
+	case <-late:
 		return e.release, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()

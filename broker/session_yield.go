@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"crypto/tls"
 	"net"
 	"time"
 
@@ -69,14 +68,8 @@ func (c *client) setFinalReadDeadline() {
 
 // underlyingConn returns the connection below conn's TLS and other wrappers, or conn if it has none.
 func underlyingConn(conn net.Conn) net.Conn {
-	for {
-		switch c := conn.(type) {
-		case *tls.Conn:
-			conn = c.NetConn()
-		case interface{ NetConn() net.Conn }:
-			conn = c.NetConn()
-		default:
-			return conn
-		}
+	if c, ok := conn.(interface{ NetConn() net.Conn }); ok {
+		return underlyingConn(c.NetConn())
 	}
+	return conn
 }

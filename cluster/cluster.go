@@ -146,13 +146,12 @@ func (c *Cluster) checkLevel(item *logpb.Item) error {
 
 // Await polls done at the given interval until it returns true. If ctx ends first, it returns ctx's error.
 func Await(ctx context.Context, interval time.Duration, done func() bool) error {
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
+	tick := time.Tick(interval)
 	for !done() {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-tick.C:
+		case <-tick:
 		}
 	}
 	return nil

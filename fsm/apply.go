@@ -180,9 +180,7 @@ func (a *applier) applyEntry(index uint64, data []byte) error {
 	if a.isRetainedExpiryDue(e.Stamp) || a.devices.shouldEvictDevices(e.Stamp) || readsQueues(e) || a.needsSplit {
 		a.splitBatch()
 	}
-	if e.Stamp > a.now {
-		a.now = e.Stamp
-	}
+	a.now = max(a.now, e.Stamp)
 	// The wall time offset comes first, so that actions made due by a clock step are recorded with the new one.
 	wallFirst := a.reached >= levelHistory
 	if tick := e.GetTick(); tick != nil && wallFirst {

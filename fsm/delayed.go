@@ -10,7 +10,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -223,19 +222,12 @@ func (dq *delayedQueue) isDelayedPermitted(d *logpb.Delayed) bool {
 
 // EachDelayed calls f for the delayed messages after the one with this due time and position, in that order, until f
 // returns false. It does not block apply.
-func (s *Store) EachDelayed(due int64, pos uint64, f func(*logpb.Delayed) bool) (err error) {
+func (s *Store) EachDelayed(due int64, pos uint64, f func(*logpb.Delayed) bool) error {
 	gen := s.acquireGeneration()
 	defer gen.release()
-	it, err := gen.db.NewIter(&pebble.IterOptions{LowerBound: delayedKey(due, pos+1), UpperBound: []byte{keyDelayed + 1}})
-	if err != nil {
-		return fmt.Errorf("read the delayed messages: %w", err)
-	}
-	defer func() { err = errors.Join(err, it.Close()) }()
-	for ok := it.First(); ok; ok = it.Next() {
+	return eachInRange(gen.db, delayedKey(due, pos+1), []byte{keyDelayed + 1}, func(_, v []byte) (bool, error) {
 		d := new(logpb.Delayed)
-		if err := proto.Unmarshal(it.Value(), d); err != nil || !f(d) {
-			return err
-		}
-	}
-	return nil
+		err := proto.Unmarshal(v, d)
+		return err == nil && f(d), err
+	})
 }

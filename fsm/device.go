@@ -301,21 +301,14 @@ func (s *Store) Device(client string) (d Device, found bool, err error) {
 func (s *Store) EachDevice(yield func(Device) bool) error { return s.EachDeviceAfter("", yield) }
 
 // EachDeviceAfter is EachDevice for the client IDs that follow one.
-func (s *Store) EachDeviceAfter(client string, yield func(Device) bool) (err error) {
+func (s *Store) EachDeviceAfter(client string, yield func(Device) bool) error {
 	gen := s.acquireGeneration()
 	defer gen.release()
-	it, err := gen.db.NewIter(&pebble.IterOptions{LowerBound: clientPrefix(keyDevice, client), UpperBound: []byte{keyDevice + 1}})
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, it.Close()) }()
-	for ok := it.First(); ok; ok = it.Next() {
-		d := Device{string(it.Key()[1:]), new(logpb.Device)}
-		if err := proto.Unmarshal(it.Value(), d.Device); err != nil || !yield(d) {
-			return err
-		}
-	}
-	return nil
+	return eachInRange(gen.db, clientPrefix(keyDevice, client), []byte{keyDevice + 1}, func(k, v []byte) (bool, error) {
+		d := Device{string(k[1:]), new(logpb.Device)}
+		err := proto.Unmarshal(v, d.Device)
+		return err == nil && yield(d), err
+	})
 }
 
 // DeviceCounts returns how many devices with a record are online and offline.

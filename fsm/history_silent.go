@@ -1,12 +1,9 @@
 package fsm
 
 import (
-	"errors"
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
@@ -112,20 +109,12 @@ func (h *History) IsSilent(t WatchedTopic, now int64) bool {
 
 // EachWatchedTopic calls yield for the watched topics of h in byte order, until it returns false. It may block on the
 // disk, and does not delay apply.
-func (s *Store) EachWatchedTopic(h *History, yield func(WatchedTopic) bool) (err error) {
+func (s *Store) EachWatchedTopic(h *History, yield func(WatchedTopic) bool) error {
 	gen := s.acquireGeneration()
 	defer gen.release()
 	prefix := streamKeyPrefix(keyTopicTime, h.Messages)
-	it, err := gen.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, it.Close()) }()
-	for ok := it.First(); ok; ok = it.Next() {
-		stamp, err := parseUint64(it.Value())
-		if err != nil || !yield(WatchedTopic{string(it.Key()[len(prefix):]), int64(stamp)}) {
-			return err
-		}
-	}
-	return nil
+	return eachInRange(gen.db, prefix, prefixEnd(prefix), func(k, v []byte) (bool, error) {
+		stamp, err := parseUint64(v)
+		return err == nil && yield(WatchedTopic{string(k[len(prefix):]), int64(stamp)}), err
+	})
 }

@@ -124,8 +124,7 @@ func (ht *historyTable) storeStreams() {
 func (ht *historyTable) rebuildCatalogue() {
 	all := &ht.streams
 	c := &Catalogue{
-		Histories: ht.list, Streams: make([]*Stream, len(all.list)), index: ht.applied,
-		removals: all.removals, changed: make(chan struct{}),
+		Histories: ht.list, Streams: make([]*Stream, len(all.list)), index: ht.applied, removals: all.removals,
 	}
 	for i, s := range all.list {
 		if s.published == nil {

@@ -214,25 +214,19 @@ type Catalogue struct {
 	Histories []*History // by name
 	Streams   []*Stream  // by ID
 
-	index             uint64 // of the last entry that changed it
-	removals          []removedHistory
-	changed, reshaped chan struct{}
+	index    uint64 // of the last entry that changed it
+	removals []removedHistory
+	reshaped chan struct{}
 }
 
 // Catalogue returns the current catalogue. It does not block.
 func (s *Store) Catalogue() *Catalogue { return s.visible.Load().catalogue }
 
-// Changed returns a channel that is closed when there is a newer catalogue.
-func (c *Catalogue) Changed() <-chan struct{} { return c.changed }
-
-// Reshaped is like Changed, but appending records to an open segment does not close the channel.
+// Reshaped returns a channel that is closed when a newer catalogue differs by more than records in open segments.
 func (c *Catalogue) Reshaped() <-chan struct{} { return c.reshaped }
 
-// notifyReplaced closes the channels of c that next does not share, which wakes the goroutines that wait.
+// notifyReplaced closes the channel of c unless next shares it, which wakes the goroutines that wait.
 func (c *Catalogue) notifyReplaced(next *Catalogue) {
-	if c != next {
-		close(c.changed)
-	}
 	if c.reshaped != next.reshaped {
 		close(c.reshaped)
 	}

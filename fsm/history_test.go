@@ -461,15 +461,15 @@ func TestCatalogueWakesReaders(t *testing.T) {
 		}
 	}
 	c := r.store.Catalogue()
-	if r.fill("a", 1); !isClosed(c.Changed()) || isClosed(c.Reshaped()) {
-		t.Error("an append must close Changed and not Reshaped")
+	if r.fill("a", 1); r.store.Catalogue() == c || isClosed(c.Reshaped()) {
+		t.Error("an append must make a new catalogue and not close Reshaped")
 	}
 	if r.fill("a", 7); !isClosed(c.Reshaped()) {
 		t.Error("closing a head must close Reshaped")
 	}
 	c = r.store.Catalogue()
-	if restoreInto(t, r.store, r.store); !isClosed(c.Changed()) || !isClosed(c.Reshaped()) {
-		t.Error("a restored snapshot must close both")
+	if restoreInto(t, r.store, r.store); !isClosed(c.Reshaped()) {
+		t.Error("a restored snapshot must close Reshaped")
 	}
 }
 

@@ -130,24 +130,13 @@ func (a *applier) enqueueFailed(p session.Pos, m *session.Message, filters []*fi
 // eachPosting calls f with the position and value of each posting (queue index entry) of a filter after the
 // given position, in order, until f returns false.
 func eachPosting(db pebble.Reader, filter uint64, after session.Pos, f func(p session.Pos, tally []byte) (bool, error)) error {
-	it, err := db.NewIter(&pebble.IterOptions{LowerBound: postingKey(filter, after+1), UpperBound: postingKey(filter+1, 0)})
-	if err != nil {
-		return err
-	}
-	for ok := it.First(); ok; ok = it.Next() {
-		_, p, err := parsePostingKey(it.Key())
-		more := false
-		if err == nil {
-			more, err = f(p, it.Value())
-		}
+	return eachInRange(db, postingKey(filter, after+1), postingKey(filter+1, 0), func(k, v []byte) (bool, error) {
+		_, p, err := parsePostingKey(k)
 		if err != nil {
-			return errors.Join(err, it.Close())
+			return false, err
 		}
-		if !more {
-			break
-		}
-	}
-	return it.Close()
+		return f(p, v)
+	})
 }
 
 var errNoMessage = errors.New("a posting has no message")

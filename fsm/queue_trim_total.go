@@ -2,10 +2,8 @@ package fsm
 
 import (
 	"cmp"
-	"errors"
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
@@ -224,24 +222,14 @@ func (p *trimPlanner) planOldest(excess uint64, unit int, reason uint32) ([]*log
 
 // eachMessage calls f for the stored messages from a position on, in order, until f returns false.
 func (p *trimPlanner) eachMessage(from session.Pos, f func(session.Pos, messageSummary) bool) error {
-	it, err := p.v.snap.NewIter(&pebble.IterOptions{LowerBound: messageKey(from), UpperBound: []byte{keyMessage + 1}})
-	if err != nil {
-		return err
-	}
-	for ok := it.First(); ok; ok = it.Next() {
-		at, err := parseUint64(it.Key()[1:])
-		var o messageSummary
-		if err == nil {
-			o, err = parseMessageSummary(it.Value())
-		}
+	return eachInRange(p.v.snap, messageKey(from), []byte{keyMessage + 1}, func(k, v []byte) (bool, error) {
+		at, err := parseUint64(k[1:])
 		if err != nil {
-			return errors.Join(err, it.Close())
+			return false, err
 		}
-		if !f(session.Pos(at), o) {
-			break
-		}
-	}
-	return it.Close()
+		o, err := parseMessageSummary(v)
+		return err == nil && f(session.Pos(at), o), err
+	})
 }
 
 // planExpired plans one trim of all sessions for the oldest stored messages, if they are too old or expired.

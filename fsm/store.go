@@ -159,7 +159,7 @@ func Open(_ context.Context, cfg Config, deps Deps) (_ *Store, err error) {
 		return nil, err
 	}
 	// Without these syncs, a power loss can remove a new directory together with its flushed files.
-	if err := errors.Join(syncDir(s.cfg.FS, cfg.Dir), syncDir(s.cfg.FS, s.cfg.FS.PathDir(cfg.Dir))); err != nil {
+	if err := errors.Join(SyncDir(s.cfg.FS, cfg.Dir), SyncDir(s.cfg.FS, s.cfg.FS.PathDir(cfg.Dir))); err != nil {
 		return nil, errors.Join(fmt.Errorf("sync the state directory: %w", err), gen.db.Close())
 	}
 	if !found {
@@ -365,7 +365,7 @@ func (s *Store) writeCurrentFile(name string) error {
 		err = fs.Rename(path+".new", path)
 	}
 	if err == nil {
-		err = syncDir(s.cfg.FS, s.cfg.Dir)
+		err = SyncDir(s.cfg.FS, s.cfg.Dir)
 	}
 	if err != nil {
 		return fmt.Errorf("write the state's %s file: %w", currentFile, err)

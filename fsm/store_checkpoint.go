@@ -99,7 +99,7 @@ func (s *Store) extractSnapshot(r io.ReadCloser, genName string) error {
 			return err
 		}
 	}
-	return errors.Join(syncDir(fs, dir), syncDir(fs, s.cfg.Dir))
+	return errors.Join(SyncDir(fs, dir), SyncDir(fs, s.cfg.Dir))
 }
 
 // pendingCheckpoint tracks the Pebble checkpoint for a Raft snapshot, which is taken while apply continues.

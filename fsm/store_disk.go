@@ -276,11 +276,11 @@ func (s strictFS) syncDirIfMarker(name string) error {
 	if !strings.HasPrefix(filepath.Base(name), "marker.") {
 		return nil
 	}
-	return syncDir(s, filepath.Dir(name))
+	return SyncDir(s, filepath.Dir(name))
 }
 
-// syncDir makes the entries of a directory durable.
-func syncDir(fs vfs.FS, dir string) error {
+// SyncDir makes the entries of a directory durable.
+func SyncDir(fs vfs.FS, dir string) error {
 	d, err := fs.OpenDir(dir)
 	if err != nil {
 		return err

@@ -89,16 +89,28 @@ func readUint64(db pebble.Reader, key string, to *uint64) error {
 
 // eachRecord calls f for every record whose key begins with prefix, and passes the key without that byte.
 func eachRecord(db pebble.Reader, prefix byte, f func(k, v []byte) error) error {
-	it, err := db.NewIter(&pebble.IterOptions{LowerBound: []byte{prefix}, UpperBound: []byte{prefix + 1}})
+	return eachInRange(db, []byte{prefix}, []byte{prefix + 1}, func(k, v []byte) (bool, error) {
+		if err := f(k[1:], v); err != nil {
+			return false, fmt.Errorf("record %q: %w", k, err)
+		}
+		return true, nil
+	})
+}
+
+// eachInRange calls f for the records from the key lower up to the key upper, which is excluded, until f returns
+// false or an error. The key and the value are valid only during the call.
+func eachInRange(db pebble.Reader, lower, upper []byte, f func(k, v []byte) (more bool, err error)) (err error) {
+	it, err := db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
 		return err
 	}
+	defer func() { err = errors.Join(err, it.Close()) }()
 	for ok := it.First(); ok; ok = it.Next() {
-		if err := f(it.Key()[1:], it.Value()); err != nil {
-			return errors.Join(fmt.Errorf("record %q: %w", it.Key(), err), it.Close())
+		if more, err := f(it.Key(), it.Value()); err != nil || !more {
+			return err
 		}
 	}
-	return it.Close()
+	return nil
 }
 
 func (st *state) loadMeta(name string, n uint64) {

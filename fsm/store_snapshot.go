@@ -230,7 +230,7 @@ func (s *Store) unpackArchive(r io.Reader, genName string) error {
 			return err
 		}
 	}
-	return errors.Join(syncDir(s.cfg.FS, dir), syncDir(s.cfg.FS, s.cfg.Dir))
+	return errors.Join(SyncDir(s.cfg.FS, dir), SyncDir(s.cfg.FS, s.cfg.Dir))
 }
 
 // trailingZeroReader counts the zero bytes at the end of what was read. A tar archive ends with two blocks of

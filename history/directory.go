@@ -119,15 +119,7 @@ func (d directory) commit(temporary, name string) (int64, error) {
 		return 0, err
 	}
 	// The parent is synced too, because the directory itself may be new.
-	return info.Size(), errors.Join(d.sync(d.path), d.sync(d.fs.PathDir(d.path)))
-}
-
-func (d directory) sync(path string) error {
-	f, err := d.fs.OpenDir(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
+	return info.Size(), errors.Join(fsm.SyncDir(d.fs, d.path), fsm.SyncDir(d.fs, d.fs.PathDir(d.path)))
 }
 
 func (d directory) remove(name string) error {

@@ -104,7 +104,7 @@ func (w *world) leader() *testNode {
 
 func (w *world) join(name string, voter bool) *testNode {
 	n := &testNode{w: w, name: name, voter: voter, fs: crashfs.New()}
-	if err := errors.Join(n.fs.MkdirAll("/data", 0o700), directory{n.fs, ""}.sync("/")); err != nil {
+	if err := errors.Join(n.fs.MkdirAll("/data", 0o700), fsm.SyncDir(n.fs, "/")); err != nil {
 		w.t.Fatal(err)
 	}
 	w.mu.Lock()

@@ -8,8 +8,9 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // keepAliveSeconds is the keep-alive that clients send in CONNECT. They ping three times as often.
@@ -192,42 +193,26 @@ func parseReceiveMaximum(props []byte) int {
 // forEach calls f for 0 to n-1 on up to parallel goroutines, waits for them and returns the first error.
 // An error cancels the context of the other calls and stops further ones.
 func forEach(ctx context.Context, n, parallel int, f func(ctx context.Context, i int) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	var wg sync.WaitGroup
-	next := make(chan int)
-	for range min(n, parallel) {
-		wg.Go(func() {
-			for i := range next {
-				if err := f(ctx, i); err != nil {
-					cancel(err)
-				}
-			}
-		})
+	group, calls := errgroup.WithContext(ctx)
+	group.SetLimit(parallel)
+	for i := 0; i < n && calls.Err() == nil; i++ {
+		group.Go(func() error { return f(calls, i) })
 	}
-feed:
-	for i := range n {
-		select {
-		case next <- i:
-		case <-ctx.Done():
-			break feed
-		}
+	if group.Wait() != nil {
+		return context.Cause(calls)
 	}
-	close(next)
-	wg.Wait()
 	return context.Cause(ctx)
 }
 
 // pingLoop periodically sends PINGREQ on all connections until ctx is cancelled. It needs no lock, because
 // concurrent writes to a connection do not interleave.
 func pingLoop(ctx context.Context, conns func(yield func(*clientConn) bool)) {
-	tick := time.NewTicker(keepAliveSeconds * time.Second / 3)
-	defer tick.Stop()
+	tick := time.Tick(keepAliveSeconds * time.Second / 3)
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-tick:
 		}
 		for l := range conns {
 			l.Write([]byte{packetPingreq << 4, 0}) // the reader reports a broken connection

@@ -3,6 +3,8 @@ package loadgen
 import (
 	"fmt"
 	"strings"
+
+	"github.com/mqcluster/mqcluster/internal/units"
 )
 
 // Table formats the report as a human-readable table.
@@ -18,8 +20,8 @@ func (p *Report) Table() string {
 		p.writeMessageRows(t)
 	}
 	for _, ph := range p.Phases {
-		t.writeRow(ph.Name, fmt.Sprintf("%s messages in %.2f s, %s/s%s", Thousands(ph.Messages), ph.Seconds,
-			Thousands(int64(ph.Rate)), cpuText(ph.CPUPerMessage)))
+		t.writeRow(ph.Name, fmt.Sprintf("%s messages in %.2f s, %s/s%s", units.Thousands(ph.Messages), ph.Seconds,
+			units.Thousands(int64(ph.Rate)), cpuText(ph.CPUPerMessage)))
 	}
 	for _, f := range p.Figures {
 		t.writeRow(f.Name, fmt.Sprintf("%.2f %s", f.Value, f.Unit))
@@ -37,7 +39,7 @@ func (p *Report) Table() string {
 	}
 	t.writeRow("generator", fmt.Sprintf("%.2f s CPU", p.GeneratorCPU))
 	for _, l := range p.Losses {
-		t.writeRow("lost", fmt.Sprintf("%s of %s, from %s (numbers %d to %d)", Thousands(l.Lost), l.Receiver, l.Publisher, l.First, l.Last))
+		t.writeRow("lost", fmt.Sprintf("%s of %s, from %s (numbers %d to %d)", units.Thousands(l.Lost), l.Receiver, l.Publisher, l.First, l.Last))
 	}
 	for _, n := range p.Notes {
 		t.writeRow("note", n)
@@ -49,10 +51,10 @@ func (p *Report) Table() string {
 }
 
 func (p *Report) writeMessageRows(t *table) {
-	t.writeRow("sent", fmt.Sprintf("%s messages, %s acknowledged, %s refused", Thousands(p.Sent), Thousands(p.Acknowledged), Thousands(p.Refused)))
-	t.writeRow("delivered", fmt.Sprintf("%s of %s in %.2f s, %s/s", Thousands(p.Delivered), Thousands(p.Expected), p.Seconds, Thousands(int64(p.DeliveryRate))))
-	t.writeRow("faults", fmt.Sprintf("%s lost, %s duplicates, %s out of order, %s misrouted, %s stray acks, %s stalls", Thousands(p.Lost),
-		Thousands(p.Duplicates), Thousands(p.Disorder), Thousands(p.Misrouted), Thousands(p.Unexpected), Thousands(p.Stalls)))
+	t.writeRow("sent", fmt.Sprintf("%s messages, %s acknowledged, %s refused", units.Thousands(p.Sent), units.Thousands(p.Acknowledged), units.Thousands(p.Refused)))
+	t.writeRow("delivered", fmt.Sprintf("%s of %s in %.2f s, %s/s", units.Thousands(p.Delivered), units.Thousands(p.Expected), p.Seconds, units.Thousands(int64(p.DeliveryRate))))
+	t.writeRow("faults", fmt.Sprintf("%s lost, %s duplicates, %s out of order, %s misrouted, %s stray acks, %s stalls", units.Thousands(p.Lost),
+		units.Thousands(p.Duplicates), units.Thousands(p.Disorder), units.Thousands(p.Misrouted), units.Thousands(p.Unexpected), units.Thousands(p.Stalls)))
 	t.writeQuantiles("latency", p.Latency)
 	t.writeQuantiles("to ack", p.AckLatency)
 	t.writeQuantiles("send lag", p.SendLag)
@@ -60,10 +62,10 @@ func (p *Report) writeMessageRows(t *table) {
 
 func (c *Connections) writeRows(t *table) {
 	if c.Rate > 0 {
-		t.writeRow("connections", fmt.Sprintf("%s made, %s/s, %s TLS sessions resumed", Thousands(c.Made), Thousands(int64(c.Rate)), Thousands(c.Resumed)))
-		t.writeRow("refused", fmt.Sprintf("%s attempts, retried later", Thousands(c.Refused)))
+		t.writeRow("connections", fmt.Sprintf("%s made, %s/s, %s TLS sessions resumed", units.Thousands(c.Made), units.Thousands(int64(c.Rate)), units.Thousands(c.Resumed)))
+		t.writeRow("refused", fmt.Sprintf("%s attempts, retried later", units.Thousands(c.Refused)))
 	} else {
-		t.writeRow("connections", Thousands(c.Made)+" held")
+		t.writeRow("connections", units.Thousands(c.Made)+" held")
 	}
 	t.writeQuantiles("handshake", c.Handshake)
 	if c.Refused > 0 {
@@ -107,13 +109,4 @@ func (t *table) writeQuantiles(name string, q *Quantiles) {
 	if q != nil {
 		t.writeRow(name, fmt.Sprintf("p50 %.3f  p90 %.3f  p99 %.3f  p99.9 %.3f  max %.3f ms", q.P50, q.P90, q.P99, q.P999, q.Max))
 	}
-}
-
-// Thousands formats n with commas as thousands separators.
-func Thousands(n int64) string {
-	s := fmt.Sprint(n)
-	for i := len(s) - 3; i > 0 && s[i-1] != '-'; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return s
 }

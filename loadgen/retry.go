@@ -26,8 +26,7 @@ func (e connackError) Error() string {
 // a device would try again. Rejected credentials are final. So is a closed port, which is usually a user's
 // mistake.
 func isRetryable(err error) bool {
-	var code connackError
-	if errors.As(err, &code) {
+	if code, ok := errors.AsType[connackError](err); ok {
 		switch code {
 		case 3, 0x88, 0x89, 0x97, 0x9f: // unavailable (MQTT 3), unavailable, busy, quota, rate
 			return true

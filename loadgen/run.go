@@ -262,8 +262,7 @@ const maxPollGap = 20 * time.Millisecond
 // waitUntil polls until done returns true or the run has made no progress for cfg.Wait. If ctx is cancelled
 // first, the run fails.
 func (r *run) waitUntil(ctx context.Context, done func() bool) {
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
+	tick := time.Tick(2 * time.Millisecond)
 	var progress int64 = -1
 	var idle time.Duration
 	var polledAt time.Time
@@ -272,7 +271,7 @@ func (r *run) waitUntil(ctx context.Context, done func() bool) {
 		case <-ctx.Done():
 			r.fail(fmt.Errorf("the run was interrupted: %w", context.Cause(ctx)))
 			return
-		case <-tick.C:
+		case <-tick:
 		}
 		if p := r.delivered.Load() + r.acked.Load() + r.expectedDeliveries(); p != progress {
 			progress, idle = p, 0

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/internal/process"
+	"github.com/mqcluster/mqcluster/internal/units"
 )
 
 // runConnects runs the Connects scenario: it opens and closes connections, Window at a time, and times them.
@@ -70,7 +71,7 @@ func (r *run) runConnects(ctx context.Context) error {
 		Rate: float64(made.Load()) / elapsed.Seconds(), Handshake: times.quantiles(), Waited: waits.quantiles()}
 	if w := r.report.Connections.Waited; w != nil && r.report.Connections.Refused > 0 {
 		r.report.Notes = append(r.report.Notes, fmt.Sprintf("%s attempts were refused and retried; time from the first attempt: p50 %.0f ms, p99 %.0f ms, max %.0f ms",
-			Thousands(r.report.Connections.Refused), w.P50, w.P99, w.Max))
+			units.Thousands(r.report.Connections.Refused), w.P50, w.P99, w.Max))
 	}
 	return r.checkResult(ctx)
 }
@@ -176,13 +177,12 @@ func (r *run) waitForStableMemory(ctx context.Context) ([]process.Usage, error) 
 		return n
 	}
 	last := r.sampleUsage()
-	tick := time.NewTicker(memoryPollInterval)
-	defer tick.Stop()
+	tick := time.Tick(memoryPollInterval)
 	for end := time.Now().Add(r.cfg.Wait); time.Now().Before(end); {
 		select {
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
-		case <-tick.C:
+		case <-tick:
 		}
 		was := total(last)
 		last = r.sampleUsage()

@@ -16,6 +16,7 @@ import (
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/moment"
 	"github.com/mqcluster/mqcluster/login/backend"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
@@ -229,7 +230,7 @@ func (b *Backends) storeLogin(backendName, name string, q loginRequest, account 
 	}
 	learn := newUserLearn(u, backendName, g)
 	if learn.Name = name; backendName != auth.FromBroker {
-		learn.ExpiresAt = expiryMillis(account)
+		learn.ExpiresAt = moment.ToMillis(account.Expires)
 	}
 	if alias := strings.ToLower(q.User); name != q.User && !slices.Contains(u.Aliases, alias) {
 		learn.Origin.Aliases = slices.Concat([]string{alias}, u.Aliases[:min(len(u.Aliases), maxAliases-1)])

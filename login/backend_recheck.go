@@ -16,6 +16,7 @@ import (
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/moment"
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/login/backend"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
@@ -166,14 +167,6 @@ func passwordExpiry(u *logpb.User, password uint64) time.Time {
 	return time.Time{}
 }
 
-// expiryMillis returns an account's expiry in Unix milliseconds, or 0 for never.
-func expiryMillis(account backend.Account) int64 {
-	if account.Expires.IsZero() {
-		return 0
-	}
-	return account.Expires.UnixMilli()
-}
-
 func later(a, b time.Time) time.Time {
 	if b.After(a) {
 		return b
@@ -235,7 +228,7 @@ func (b *Backends) recheckUser(s *backend.Backend, u auth.User, e authResult) er
 		}
 		learn, auditDetail := newUserLearn(u, s.Name, account.Grant), describeGrant(&account.Grant)
 		if e.login != nil {
-			learn.Confirm, learn.ExpiresAt = e.passwordID, expiryMillis(account)
+			learn.Confirm, learn.ExpiresAt = e.passwordID, moment.ToMillis(account.Expires)
 		}
 		if e.login != nil && storesPerClient(s.Name) {
 			learn.Client = new(b.loginKeyOf(e))

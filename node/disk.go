@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/mqcluster/mqcluster/cluster/diskspace"
+	"github.com/mqcluster/mqcluster/internal/metricset"
 )
 
 // openDiskMonitor starts to monitor the data volume's free space, if the system reports it.
@@ -30,7 +31,7 @@ func (n *Node) openDiskMonitor(context.Context) error {
 		"storage_low_bytes":     {"Low disk space threshold: storage.low.", func() float64 { low, _ := d.Thresholds(); return float64(low) }},
 		"storage_reserve_bytes": {"Disk space that is kept free: storage.reserve.", func() float64 { _, reserve := d.Thresholds(); return float64(reserve) }},
 		"storage_room":          {"Disk space state. 0: sufficient, 1: below storage.low, 2: down to storage.reserve.", func() float64 { return float64(d.State()) }},
-		"storage_refusing":      {"1 while durable publishes are refused because disks are nearly full.", func() float64 { return boolMetric(n.consensus != nil && n.consensus.IsQuorumDiskLow()) }},
+		"storage_refusing":      {"1 while durable publishes are refused because disks are nearly full.", func() float64 { return metricset.Bool(n.consensus != nil && n.consensus.IsQuorumDiskLow()) }},
 	} {
 		gauge := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "mqcluster_node_" + name, Help: f.help}, f.get)
 		if err := n.reg.Register(gauge); err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/internal/floating"
+	"github.com/mqcluster/mqcluster/internal/metricset"
 	"github.com/mqcluster/mqcluster/ops/endpoint"
 )
 
@@ -49,7 +50,7 @@ func (n *Node) endpointGauges() []gauge {
 	isAmong := func(hosts func(*api.FloatingAddress) []string) func() float64 {
 		return func() float64 {
 			e, _ := n.endpoint.Status()
-			return boolMetric(e != nil && slices.Contains(hosts(e), n.Config().Node.ID))
+			return metricset.Bool(e != nil && slices.Contains(hosts(e), n.Config().Node.ID))
 		}
 	}
 	return []gauge{

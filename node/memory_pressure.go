@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/internal/metricset"
 	"github.com/mqcluster/mqcluster/internal/wakeup"
 )
 
@@ -55,7 +56,7 @@ func (s *memoryPressure) start(context.Context) error {
 	s.n.wg.Go(func() { s.watch(s.n.ctx) })
 	return s.n.reg.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "mqcluster_node_refusing_clients", Help: "1 while all new clients are refused because memory is low.",
-	}, func() float64 { return boolMetric(s.refusesAll()) }))
+	}, func() float64 { return metricset.Bool(s.refusesAll()) }))
 }
 
 // watch keeps the list of heavy users up to date while memory is low, until ctx ends.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/internal/metricset"
 )
 
 // registerMetrics registers the metrics of the whole node and of the cluster, so all components must be
@@ -82,8 +83,8 @@ func (n *Node) gauges() []gauge {
 	const quota = "Queue limits from the cluster settings: max_messages and max_bytes per session, total_messages and total_bytes for the whole cluster."
 	const membersHelp = "Cluster members, by whether the Raft log records them as up and by whether they are voters."
 	out := []gauge{
-		{"node_ready", "1 if this node is serving clients, as reported by /readyz.", nil, func() float64 { return boolMetric(n.Ready().Ready()) }},
-		{"node_draining", "1 while this node is drained.", nil, func() float64 { return boolMetric(n.operator.Draining()) }},
+		{"node_ready", "1 if this node is serving clients, as reported by /readyz.", nil, func() float64 { return metricset.Bool(n.Ready().Ready()) }},
+		{"node_draining", "1 while this node is drained.", nil, func() float64 { return metricset.Bool(n.operator.Draining()) }},
 		{"node_max_connections", "The value of limits.max_connections; 0 means unlimited.", nil, func() float64 { return float64(n.Config().Limits.MaxConnections) }},
 		{"cluster_sessions", "Sessions in the replicated state, updated every few seconds.", nil, counts(func(c *fsm.Counts) int { return c.Sessions })},
 		{"cluster_connected_sessions", "Sessions with a connection on any node, updated every few seconds.", nil, counts(func(c *fsm.Counts) int { return c.Connected })},
@@ -174,19 +175,12 @@ func (n *Node) selfCheckGauges() []gauge {
 	status := n.operator.Checker.Status
 	return []gauge{
 		{"node_rebuilt", "1 from the start of this node's rebuild until its quarantine directory is deleted.", nil,
-			func() float64 { return boolMetric(n.rebuild.status() != nil) }},
+			func() float64 { return metricset.Bool(n.rebuild.status() != nil) }},
 		{"node_replicas_differ", "1 while this node's data differs from another's and no quorum agrees.", nil,
-			func() float64 { return boolMetric(status().Disputed) }},
+			func() float64 { return metricset.Bool(status().Disputed) }},
 		{"node_entries_checked_index", "Raft log index up to which a quorum has applied the same entries as this node.", nil,
 			func() float64 { return float64(status().EntriesChecked) }},
 		{"node_state_checked_timestamp_seconds", "When a quorum last had the same state as this node; 0: never.", nil,
 			func() float64 { return float64(max(0, status().StateChecked.Unix())) }},
 	}
-}
-
-func boolMetric(b bool) float64 {
-	if b {
-		return 1
-	}
-	return 0
 }

@@ -29,9 +29,6 @@ type ListenerConfig struct {
 	RequestClientCert, RequireClientCert bool
 	MinVersion                           string   // "1.2" (default) or "1.3"
 	Ciphers                              []string // IANA names, TLS 1.2 only; empty: strongCiphers
-	// Names are the host names and addresses that clients use. Each must be in
-	// the certificate.
-	Names []string
 	// Revoked reports whether the client certificate with this Serial is revoked. It is called on every
 	// handshake, including resumed ones, and must not block.
 	Revoked func(serial string) bool
@@ -183,11 +180,6 @@ func (l *Listener) Reload() error {
 	files, err := l.cfg.parseFiles(raw)
 	if err != nil {
 		return err
-	}
-	for _, name := range l.cfg.Names {
-		if err := CheckName(files.servedCerts(l.nodeCredentials())[0].Leaf, name); err != nil {
-			return err
-		}
 	}
 	l.rebuildState(files)
 	if l.cfg.OnReload != nil {

@@ -27,7 +27,7 @@ func TestListenerOfIdentity(t *testing.T) {
 	node := newIdentity(t, ca, "n1")
 	now := time.Now()
 	client := newPair(t, ca, Profile{Kind: KindClient, Name: "sensor-7"}, now)
-	l := must(OpenListener(ListenerConfig{RequireClientCert: true, Names: []string{"localhost"}}, node))
+	l := must(OpenListener(ListenerConfig{RequireClientCert: true}, node))
 	srv, _ := mustShake(t, l.Config(), dial(ca.Certificate(), "localhost", client))
 	if name, err := ClientName(srv.state.PeerCertificates[0], FromCN); name != "sensor-7" || err != nil {
 		t.Errorf("%q, %v", name, err)
@@ -120,7 +120,6 @@ func opensslFiles(t *testing.T) (dir string, cfg ListenerConfig, ca *x509.Certif
 		KeyFile:           fixture(t, dir, "server.key"),
 		ClientCAFile:      fixture(t, dir, "ca.crt"),
 		RequireClientCert: true,
-		Names:             []string{"broker.park.example"},
 	}
 	ca = parseOne(t, must(os.ReadFile(cfg.ClientCAFile)))
 	device = must(tls.LoadX509KeyPair("testdata/openssl/device.crt", "testdata/openssl/ec-pkcs8.key"))
@@ -177,7 +176,6 @@ func TestOpenListenerRefuses(t *testing.T) {
 		"no certificate": {func(c *ListenerConfig) { c.CertFile = c.KeyFile }, ErrNoCertificate, "has no certificate"},
 		"no key":         {func(c *ListenerConfig) { c.KeyFile = "" }, nil, "no private key"},
 		"missing":        {func(c *ListenerConfig) { c.CertFile = filepath.Join(dir, "no") }, os.ErrNotExist, "cannot read"},
-		"name":           {func(c *ListenerConfig) { c.Names = []string{"mqtt.park.example"} }, ErrWrongName, "name mqtt.park.example is not among the certificate's names broker.park.example, localhost, 127.0.0.1"},
 		"cipher":         {func(c *ListenerConfig) { c.Ciphers = []string{"x"} }, nil, "unknown cipher x (closest match:"},
 		"cipher for 1.3": {func(c *ListenerConfig) {
 			c.MinVersion, c.Ciphers = "1.3", []string{"TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"}

@@ -91,8 +91,7 @@ func readChecked(path string, private bool) ([]byte, error) {
 // openError adds a remedy to the error from opening a file. The result still matches fs.ErrNotExist or
 // fs.ErrPermission.
 func openError(path string, err error) error {
-	var pathErr *fs.PathError
-	if errors.As(err, &pathErr) {
+	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
 		err = pathErr.Err // the message already includes the path
 	}
 	remedy := "check the path"

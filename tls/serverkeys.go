@@ -33,11 +33,8 @@ func NewServerKeys() ([]crypto.Signer, error) {
 
 // ServerKeys returns the keys for which to issue the node's next client-facing certificates. Devices pin keys,
 // so existing ones are reused. If there are none, it returns the node's own key, which clients have seen so
-// far, and a new RSA key.
-func (i *Identity) ServerKeys() ([]crypto.Signer, error) { return i.ServerKeysOr(nil) }
-
-// ServerKeysOr is ServerKeys with a replacement for NewServerKeys, unless generate is nil.
-func (i *Identity) ServerKeysOr(generate func() ([]crypto.Signer, error)) ([]crypto.Signer, error) {
+// far, and a new RSA key. generate replaces NewServerKeys, unless it is nil.
+func (i *Identity) ServerKeys(generate func() ([]crypto.Signer, error)) ([]crypto.Signer, error) {
 	if generate == nil {
 		generate = NewServerKeys
 	}

@@ -51,7 +51,7 @@ func TestServerKeysStay(t *testing.T) {
 		_, cli := mustShake(t, l.Config(), &tls.Config{InsecureSkipVerify: true})
 		before := PinOf(cli.state.PeerCertificates[0])
 
-		issueServer(t, ca, node, must(node.ServerKeys()))
+		issueServer(t, ca, node, must(node.ServerKeys(nil)))
 		first := seen(t, l)
 		if first[0] != before {
 			t.Error("who has pinned the node's key before sees another one")
@@ -69,12 +69,12 @@ func TestServerKeysStay(t *testing.T) {
 		require.NoError(t, node.Replace(m.Cert, m.Key, nil))
 		check("the mesh has a new key")
 		time.Sleep(20 * 24 * time.Hour)
-		issueServer(t, ca, node, must(node.ServerKeys()))
+		issueServer(t, ca, node, must(node.ServerKeys(nil)))
 		check("renewed")
 
 		both := append(ca.CertPEM(), next.CertPEM()...)
 		require.NoError(t, node.Replace(nil, nil, both))
-		issueServer(t, next, node, must(node.ServerKeys()))
+		issueServer(t, next, node, must(node.ServerKeys(nil)))
 		m = issueNode(t, next, Profile{Kind: KindNode, Name: "n1"}, time.Now())
 		require.NoError(t, node.Replace(m.Cert, m.Key, next.CertPEM()))
 		check("of another CA")
@@ -94,7 +94,7 @@ func TestServerCertificates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ca := newCA(t, testCluster)
 		node, peer := newIdentity(t, ca, "n1"), newIdentity(t, ca, "n2")
-		keys := must(node.ServerKeys())
+		keys := must(node.ServerKeys(nil))
 		issueServer(t, ca, node, keys)
 		l := must(OpenListener(ListenerConfig{}, node))
 		srv, _ := shake(peer.MeshServer("", "raft"), mallory(&node.current.Load().serverCerts[0], "raft"))
@@ -114,7 +114,7 @@ func TestServerCertificates(t *testing.T) {
 		if l = must(OpenListener(ListenerConfig{}, node)); !l.Leaf().Equal(node.Leaf()) {
 			t.Error("an expired certificate is served")
 		}
-		if now := must(node.ServerKeys()); !samePublicKey(now[0].Public(), keys[0].Public()) || !samePublicKey(now[1].Public(), keys[1].Public()) {
+		if now := must(node.ServerKeys(nil)); !samePublicKey(now[0].Public(), keys[0].Public()) || !samePublicKey(now[1].Public(), keys[1].Public()) {
 			t.Error("the keys are lost with their certificates' time")
 		}
 	})
@@ -123,7 +123,7 @@ func TestServerCertificates(t *testing.T) {
 func TestServerFileIsDamaged(t *testing.T) {
 	ca := newCA(t, testCluster)
 	node := newIdentity(t, ca, "n1")
-	issueServer(t, ca, node, must(node.ServerKeys()))
+	issueServer(t, ca, node, must(node.ServerKeys(nil)))
 	path := filepath.Join(node.dir, fileServer)
 	require.NoError(t, os.WriteFile(path, []byte("-----BEGIN"), 0o600))
 	_, err := OpenIdentity(node.dir, testCluster)

@@ -76,9 +76,6 @@ func (a *Admission) SetMaxConnections(n int) { a.maxOpen.Store(int64(n)) }
 // MaxConnections returns the node's connection limit, or 0 if there is none.
 func (a *Admission) MaxConnections() int { return int(a.maxOpen.Load()) }
 
-// Open returns the number of open connections, including those in a handshake.
-func (a *Admission) Open() int { return int(a.open.Load()) }
-
 // Waiting returns the number of TLS handshakes that are waiting for the pacer or for a core.
 func (a *Admission) Waiting() int { return int(a.waiting.Load()) }
 

@@ -101,3 +101,6 @@ func TestAdmissionHandshakesTakeTurns(t *testing.T) {
 		return a.Waiting() == 0 && a.cores.free == 1
 	})
 }
+
+// Open returns the number of open connections, including those in a handshake.
+func (a *Admission) Open() int { return int(a.open.Load()) }

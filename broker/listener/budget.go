@@ -67,13 +67,6 @@ func (b *Budget) MaxConns() int {
 	return b.maxConns
 }
 
-// Used returns how many unauthenticated connections have a slot, and the bytes that they have sent.
-func (b *Budget) Used() (conns int, bytes int64) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.conns, b.bytes
-}
-
 // slot is one unauthenticated connection's share of a Budget.
 type slot struct {
 	budget  *Budget

@@ -106,3 +106,10 @@ func TestBudgetOneConnection(t *testing.T) {
 		t.Errorf("over the limit: %v", err)
 	}
 }
+
+// Used returns how many unauthenticated connections have a slot, and the bytes that they have sent.
+func (b *Budget) Used() (conns int, bytes int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.conns, b.bytes
+}

@@ -317,7 +317,7 @@ func (c *client) handshake() (net.Conn, Info, error) {
 
 	var nc net.Conn = c.raw
 	info := Info{
-		Listener: c.cfg.Name, Addr: c.l.addr, Protocol: c.cfg.Kind,
+		Listener: c.cfg.Name, Addr: c.l.addr,
 		OnCredentials: c.slot.markConnectReceived, OnAuthenticated: c.onAuthenticated, AwaitTurn: c.awaitTurn,
 	}
 	if c.cfg.isTLS() {
@@ -342,7 +342,7 @@ func (c *client) handshake() (net.Conn, Info, error) {
 		nc = w
 	}
 	c.slot.markHandshakeDone()
-	info.Accepted, info.Remote = c.accepted, c.raw.remote
+	info.Remote = c.raw.remote
 	info.Destination, info.ForwardedFor = c.raw.destination, c.forwarded
 	if peer := remoteOf(c.raw.Conn).Addr(); c.cfg.isTrustedProxy(peer) && !c.forwarded {
 		info.Proxy = peer

@@ -36,10 +36,6 @@ type Info struct {
 	ForwardedFor bool
 	// TLS is nil without TLS.
 	TLS *tls.ConnectionState
-	// Protocol is Config.Kind: tcp, tls, ws or wss.
-	Protocol string
-	// Accepted is the time of accept, plus the time spent waiting for a Budget slot and for the pacer.
-	Accepted time.Time
 	// OnCredentials may be called when a complete CONNECT has arrived. The connection is then no longer evicted in
 	// favour of other unauthenticated ones.
 	OnCredentials func()

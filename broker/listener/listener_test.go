@@ -33,7 +33,7 @@ func TestTCP(t *testing.T) {
 	echo(t, c, "hello")
 	i := h.info(t)
 	want, _ := netip.ParseAddrPort(c.LocalAddr().String())
-	if i.Remote != want || i.TLS != nil || i.Protocol != "tcp" || i.Listener != "test" || i.Accepted.IsZero() {
+	if i.Remote != want || i.TLS != nil || i.Listener != "test" {
 		t.Errorf("info %+v", i)
 	}
 	if h.metric("mqcluster_listener_connections", "") != 1 || h.metric("mqcluster_listener_accepted_total", "") != 1 ||
@@ -65,7 +65,7 @@ func TestTLS(t *testing.T) {
 	client.Certificates = server.Certificates
 	c := tls.Client(h.dial(t), client)
 	echo(t, c, "hello")
-	if i := h.info(t); i.TLS == nil || len(i.TLS.PeerCertificates) != 1 || i.Protocol != "tls" {
+	if i := h.info(t); i.TLS == nil || len(i.TLS.PeerCertificates) != 1 {
 		t.Errorf("info %+v", i)
 	}
 	plain := h.dial(t)

@@ -116,12 +116,11 @@ func (p *pacer) refill(now time.Time) {
 
 // run admits waiting connections and adjusts the rate, until the queue is empty.
 func (p *pacer) run() {
-	tick := time.NewTicker(paceInterval)
-	defer tick.Stop()
+	tick := time.Tick(paceInterval)
 	p.late()
 	adjustedAt := time.Now()
 	p.hasTraffic(adjustedAt) // traffic since the last storm may still be flowing
-	for now := range tick.C {
+	for now := range tick {
 		var rate, least float64
 		adjust := now.Sub(adjustedAt) >= adjustInterval
 		if adjust {

@@ -44,7 +44,7 @@ func TestWebSocket(t *testing.T) {
 				o.HTTPClient = &http.Client{Transport: tr}
 				c, _, err := h.dialWeb(t, scheme, o)
 				require.NoError(t, err)
-				if i := h.info(t); i.Protocol != scheme || !i.Remote.IsValid() || (i.TLS != nil) != (scheme == KindWSS) {
+				if i := h.info(t); !i.Remote.IsValid() || (i.TLS != nil) != (scheme == KindWSS) {
 					t.Errorf("info %+v", i)
 				}
 				ctx := t.Context()

@@ -131,7 +131,7 @@ func (a *Authority) renewMeshCert(ctx context.Context) error {
 func (a *Authority) renewListenerCerts(ctx context.Context, newKeys bool) error {
 	a.renewal.mu.Lock()
 	defer a.renewal.mu.Unlock()
-	getKeys := func() ([]crypto.Signer, error) { return a.identity.ServerKeysOr(a.newServerKeys) }
+	getKeys := func() ([]crypto.Signer, error) { return a.identity.ServerKeys(a.newServerKeys) }
 	if newKeys {
 		getKeys = mtls.NewServerKeys
 	}

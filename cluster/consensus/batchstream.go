@@ -250,8 +250,7 @@ func newStreamRoute(p *proposer, conn *stallConn, leaderChanged <-chan struct{})
 		}
 	})
 	p.c.wg.Go(func() {
-		tick := time.NewTicker(keepaliveInterval)
-		defer tick.Stop()
+		tick := time.Tick(keepaliveInterval)
 		for {
 			select {
 			case <-r.ended:
@@ -264,7 +263,7 @@ func newStreamRoute(p *proposer, conn *stallConn, leaderChanged <-chan struct{})
 				// This aborts any write in progress, which would go to a former leader.
 				_ = conn.Close()
 				return
-			case <-tick.C:
+			case <-tick:
 				if err := r.write([]byte{0, 0, 0, 0}); err != nil {
 					_ = conn.Close()
 					return

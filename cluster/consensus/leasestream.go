@@ -73,8 +73,7 @@ func (c *Consensus) WaitApplied(ctx context.Context, index uint64) (missing []st
 	g.mu.Unlock()
 	c.leaseClient.require(index)
 	g.pushToStreams()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
+	tick := time.Tick(50 * time.Millisecond)
 	for {
 		g.mu.Lock()
 		changed := g.changed
@@ -88,7 +87,7 @@ func (c *Consensus) WaitApplied(ctx context.Context, index uint64) (missing []st
 		case <-lead.ctx.Done():
 			return missing, ErrNotLeader
 		case <-changed:
-		case <-tick.C:
+		case <-tick:
 		}
 	}
 }

@@ -57,7 +57,7 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 
 // registerGauges adds the gauges that read c's state, so c must be fully constructed.
 func (m *metrics) registerGauges(c *Consensus) error {
-	m.GaugeFunc("leader", "1 if this node is the leader.", func() float64 { return boolToFloat(c.IsLeader()) })
+	m.GaugeFunc("leader", "1 if this node is the leader.", func() float64 { return metricset.Bool(c.IsLeader()) })
 	m.GaugeFunc("term", "Raft term.", func() float64 { return float64(c.raft.CurrentTerm()) })
 	m.GaugeFunc("commit_index", "Raft commit index.", func() float64 { return float64(c.raft.CommitIndex()) })
 	m.GaugeFunc("applied_index", "Index of the last entry applied.", func() float64 { return float64(c.deps.State.AppliedIndex()) })
@@ -78,19 +78,19 @@ func (m *metrics) registerGauges(c *Consensus) error {
 	})
 	m.GaugeFunc("leader_known", "1 if this node knows the current leader.", func() float64 {
 		_, ok := c.Leader()
-		return boolToFloat(ok)
+		return metricset.Bool(ok)
 	})
 	m.GaugeFunc("entries_lost", "1 if this node has stopped because it has committed entries that the cluster has lost.", func() float64 {
-		return boolToFloat(c.lost.Load() != nil)
+		return metricset.Bool(c.lost.Load() != nil)
 	})
 	m.GaugeFunc("snapshot_failing", "1 while this node repeatedly fails to take a snapshot or to truncate its Raft log.", func() float64 {
-		return boolToFloat(c.compactor.persistentFailure() != nil)
+		return metricset.Bool(c.compactor.persistentFailure() != nil)
 	})
 	m.Add(newMemberCollector(c))
 	for _, cause := range []Cause{CauseDisk, CauseCPU, CauseNetwork} {
 		add := func(name, help string, of func(Standing) Cause) {
 			opts := prometheus.GaugeOpts{Name: metricPrefix + name, Help: help, ConstLabels: prometheus.Labels{"cause": string(cause)}}
-			m.Add(prometheus.NewGaugeFunc(opts, func() float64 { return boolToFloat(of(c.Standing()) == cause) }))
+			m.Add(prometheus.NewGaugeFunc(opts, func() float64 { return metricset.Bool(of(c.Standing()) == cause) }))
 		}
 		add("late", "1 while this node takes no new clients because it is much slower than the others, by cause.", func(s Standing) Cause { return s.Late })
 		add("excluded", "1 while this node gets no lease because it is much slower than the others, by cause.", func(s Standing) Cause { return s.Excluded })
@@ -99,7 +99,7 @@ func (m *metrics) registerGauges(c *Consensus) error {
 		return c.Standing().ReturnsIn.Seconds()
 	})
 	m.GaugeFunc("overloaded", "1 while a quorum of the voters is busy, so that the leader gives slow nodes more time.", func() float64 {
-		return boolToFloat(c.Standing().Overloaded)
+		return metricset.Bool(c.Standing().Overloaded)
 	})
 	m.GaugeFunc("lease_remaining_seconds", "Time remaining on this node's lease.", func() float64 { return c.leaseLeft().Seconds() })
 	m.GaugeFunc("gather_seconds", "Maximum time that a message waits to be batched into a write: raft.gather, or longer while the machine is busy.", func() float64 {
@@ -109,13 +109,6 @@ func (m *metrics) registerGauges(c *Consensus) error {
 	m.GaugeFunc("items_queued", "Commands not yet sent to the leader.", func() float64 { return float64(c.proposer.stats().Items) })
 	m.GaugeFunc("queued_bytes", "Size of the commands not yet sent to the leader.", func() float64 { return float64(c.proposer.stats().Bytes) })
 	return m.Err()
-}
-
-func boolToFloat(is bool) float64 {
-	if is {
-		return 1
-	}
-	return 0
 }
 
 // timedFSM measures how long each ApplyBatch takes, including passing messages to local connections.

@@ -36,13 +36,12 @@ func (m *Mesh) dialWithFallback(ctx context.Context, addr, peer, proto string) (
 		}()
 	}
 	// The peer may connect from a new address while this dial is waiting for the old one.
-	ticker := time.NewTicker(fallbackDelay)
-	defer ticker.Stop()
+	ticker := time.Tick(fallbackDelay)
 	var won *Conn
 	tried := ""
 	for start(addr); pending > 0; {
 		select {
-		case <-ticker.C:
+		case <-ticker:
 		case r := <-results:
 			switch pending--; {
 			case r.err == nil && won == nil:

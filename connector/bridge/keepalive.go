@@ -43,14 +43,13 @@ func (r *Relay) ping() (ticket int64, err error) {
 // keepAliveLoop pings the remote broker, and returns errStalled if it stops acknowledging messages.
 func (r *Relay) keepAliveLoop(ctx context.Context) error {
 	step := min(watchInterval, r.link.KeepAlive/2)
-	tick := time.NewTicker(step)
-	defer tick.Stop()
+	tick := time.Tick(step)
 	var stall stallState
 	for pinged := time.Now(); ; {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
+		case <-tick:
 		}
 		if err := r.checkStall(&stall); err != nil {
 			return err

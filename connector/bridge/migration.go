@@ -97,8 +97,7 @@ func (m *Migration) Flush(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
+	tick := time.Tick(2 * time.Millisecond)
 	for {
 		settled := r.mig.received.Load() - int64(r.local.inflight.count())
 		ticket, err := r.ping()
@@ -111,7 +110,7 @@ func (m *Migration) Flush(ctx context.Context) error {
 				return ctx.Err()
 			case <-r.mig.ended:
 				return errDown
-			case <-tick.C:
+			case <-tick:
 			}
 		}
 		if r.mig.received.Load()-settled <= int64(r.link.ReceiveMaximum/2) {

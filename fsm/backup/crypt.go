@@ -83,8 +83,7 @@ func (k Key) Decrypt(src io.Reader) (io.Reader, error) {
 	if errors.Is(err, ErrDownload) {
 		return nil, err
 	}
-	var none *age.NoIdentityMatchError
-	if errors.As(err, &none) {
+	if _, ok := errors.AsType[*age.NoIdentityMatchError](err); ok {
 		return nil, errors.New("the backup was encrypted with a different key or passphrase, or its header is corrupt: specify the key or passphrase that it was created with")
 	}
 	if err != nil {

@@ -44,16 +44,14 @@ const (
 
 // Summary describes the records of a segment.
 type Summary struct {
-	Digest  [sha256.Size]byte
-	Records uint64
+	Digest [sha256.Size]byte
 }
 
 // digester hashes records. The hash is compared between nodes and stored in the replicated
 // state, so it must never change.
 type digester struct {
-	hash    hash.Hash
-	records uint64
-	length  [4]byte
+	hash   hash.Hash
+	length [4]byte
 }
 
 func (d *digester) add(key, value []byte) {
@@ -61,11 +59,10 @@ func (d *digester) add(key, value []byte) {
 	d.hash.Write(key)
 	d.hash.Write(d.length[:])
 	d.hash.Write(value)
-	d.records++
 }
 
 func (d *digester) summary() Summary {
-	return Summary{Digest: [sha256.Size]byte(d.hash.Sum(nil)), Records: d.records}
+	return Summary{Digest: [sha256.Size]byte(d.hash.Sum(nil))}
 }
 
 // Write writes a segment file with the records that fill passes to add, which must be in offset order with

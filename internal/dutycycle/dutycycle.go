@@ -42,12 +42,10 @@ func (p *Throttle) PauseIfDue() error {
 		return nil
 	}
 	p.beforePause()
-	rest := time.NewTimer(worked)
-	defer rest.Stop()
 	select {
 	case <-p.ctx.Done():
 		return p.ctx.Err()
-	case <-rest.C:
+	case <-time.After(worked):
 	}
 	p.resumed = time.Now()
 	return nil

@@ -75,3 +75,11 @@ func (s *Set) Unregister() {
 	}
 	s.registered = nil
 }
+
+// Bool returns the value of a gauge that is 1 for true and 0 for false.
+func Bool(is bool) float64 {
+	if is {
+		return 1
+	}
+	return 0
+}

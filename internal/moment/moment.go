@@ -87,6 +87,14 @@ func ParseIn(text string, now time.Time, zone *time.Location) (time.Time, error)
 	return instants[0], nil // If the clocks change at midnight, this is still the start of the day.
 }
 
+// ToMillis is the inverse of FromMillis: it returns 0 for the zero time.
+func ToMillis(t time.Time) int64 {
+	if t.IsZero() {
+		return 0
+	}
+	return t.UnixMilli()
+}
+
 // FromMillis converts a stored wall time in milliseconds to UTC. It returns the zero time for 0, which means unknown.
 func FromMillis(ms int64) time.Time {
 	if ms == 0 {

@@ -47,13 +47,3 @@ func (l *Keyed[K]) Bucket(k K) *rate.Limiter {
 
 // TrackedKeys is how many addresses, tokens or devices a rate limit of a port tracks.
 const TrackedKeys = 4096
-
-// Peek returns the bucket of k, if it has one, without creating or evicting any. A nil Keyed has none.
-func (l *Keyed[K]) Peek(k K) (*rate.Limiter, bool) {
-	if l == nil {
-		return nil, false
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.buckets.Peek(k)
-}

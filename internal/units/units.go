@@ -146,3 +146,12 @@ func FormatHours(d time.Duration) string {
 	}
 	return text
 }
+
+// Thousands formats n with commas as thousands separators.
+func Thousands[N int | int64](n N) string {
+	s := strconv.FormatInt(int64(n), 10)
+	for i := len(s) - 3; i > 0 && s[i-1] != '-'; i -= 3 {
+		s = s[:i] + "," + s[i:]
+	}
+	return s
+}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mqcluster/mqcluster/loadgen"
+	"github.com/mqcluster/mqcluster/internal/units"
 )
 
 // Bound is a performance requirement on the result of one case against one target. Only one limit applies:
@@ -44,7 +44,7 @@ func (b Bound) String() string {
 	case b.MaxCPU > 0:
 		return fmt.Sprintf("%s, CPU ≤ %g µs", what, b.MaxCPU)
 	case b.MinRate > 0:
-		return fmt.Sprintf("%s ≥ %s/s", what, loadgen.Thousands(int64(b.MinRate)))
+		return fmt.Sprintf("%s ≥ %s/s", what, units.Thousands(int64(b.MinRate)))
 	case b.MaxP99 > 0:
 		return fmt.Sprintf("%s, p99 ≤ %g ms", what, b.MaxP99)
 	}
@@ -78,7 +78,7 @@ func (c *Results) Evaluate(b Bound) (measured string, met bool) {
 	case b.MaxCPU > 0:
 		return fmt.Sprintf("%.2f µs", r.CPU), clean && r.CPU > 0 && r.CPU <= b.MaxCPU
 	case b.MinRate > 0:
-		return loadgen.Thousands(int64(r.Rate)) + "/s", clean && r.Rate >= b.MinRate
+		return units.Thousands(int64(r.Rate)) + "/s", clean && r.Rate >= b.MinRate
 	case b.MaxP99 > 0:
 		return fmt.Sprintf("%.2f ms", r.P99), clean && r.P99 > 0 && r.P99 <= b.MaxP99
 	}

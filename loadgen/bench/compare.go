@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/mqcluster/mqcluster/internal/units"
 	"github.com/mqcluster/mqcluster/loadgen"
 )
 
@@ -144,7 +145,7 @@ func (c *Comparison) printProgress(label string, p *loadgen.Report, err error) {
 		return
 	}
 	rate, _ := p.Headline()
-	fmt.Fprintf(c.Progress, "%s %10.4f µs %11s/s ", label, p.CPUPerMessage, loadgen.Thousands(int64(rate)))
+	fmt.Fprintf(c.Progress, "%s %10.4f µs %11s/s ", label, p.CPUPerMessage, units.Thousands(int64(rate)))
 	for _, f := range p.Figures {
 		fmt.Fprintf(c.Progress, " %s", f)
 	}

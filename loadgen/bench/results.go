@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mqcluster/mqcluster/internal/units"
 	"github.com/mqcluster/mqcluster/loadgen"
 )
 
@@ -151,7 +152,7 @@ func (c *Results) Markdown() string {
 			b.WriteString("|---|---|---:|---:|---:|---:|---:|---:|---:|---:|\n")
 		}
 		fmt.Fprintf(&b, "| %s | %s | %.2f | %.2f | %s | %.2f | %.2f | %.2f | %s | %s |\n", r.Case, r.Target, r.CPU, r.CPURatio,
-			loadgen.Thousands(int64(r.Rate)), r.RateRatio, r.P50, r.P99, loadgen.Thousands(r.Lost), loadgen.Thousands(r.Faults))
+			units.Thousands(int64(r.Rate)), r.RateRatio, r.P50, r.P99, units.Thousands(r.Lost), units.Thousands(r.Faults))
 	}
 	if figures := c.figuresTable(); figures != "" {
 		if b.Len() > 0 {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/mqcluster/mqcluster/internal/units"
 	"github.com/mqcluster/mqcluster/loadgen"
 )
 
@@ -26,12 +27,12 @@ const scalingRate = 5000
 func scalingCase(name string, c loadgen.Config) Case {
 	var clients, topics []scalePoint
 	for _, n := range []int{100, 1000, 10_000} {
-		clients = append(clients, scalePoint{loadgen.Thousands(int64(n)) + " clients", n, func(c *loadgen.Config) {
+		clients = append(clients, scalePoint{units.Thousands(int64(n)) + " clients", n, func(c *loadgen.Config) {
 			c.Scenario, c.Clients, c.Rate = loadgen.Rate, n/2, scalingRate
 		}})
 	}
 	for _, n := range []int{1000, 10_000, 100_000} {
-		topics = append(topics, scalePoint{loadgen.Thousands(int64(n)) + " topics", n, func(c *loadgen.Config) {
+		topics = append(topics, scalePoint{units.Thousands(int64(n)) + " topics", n, func(c *loadgen.Config) {
 			c.Scenario, c.Clients, c.Topics = loadgen.Pairs, 100, n/100
 		}})
 	}
@@ -62,7 +63,7 @@ func scalingCase(name string, c loadgen.Config) Case {
 func wildcardCostCase(name string, c loadgen.Config) Case {
 	var points []scalePoint
 	for _, n := range []int{100, 10_000} {
-		points = append(points, scalePoint{loadgen.Thousands(int64(n)) + " wildcards", n, func(c *loadgen.Config) { c.Fillers = n }})
+		points = append(points, scalePoint{units.Thousands(int64(n)) + " wildcards", n, func(c *loadgen.Config) { c.Fillers = n }})
 	}
 	c.Scenario, c.Clients, c.Topics, c.Size, c.Window = loadgen.Pairs, 50, 100, 64, 100
 	return Case{Name: name, Config: c, Fresh: true, Run: func(ctx context.Context, _ Target, c loadgen.Config) (loadgen.Report, error) {

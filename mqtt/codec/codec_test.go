@@ -2,6 +2,7 @@ package codec
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -20,13 +21,13 @@ func text(s string) string { return string([]byte{byte(len(s) >> 8), byte(len(s)
 // frame puts a fixed header before the parts.
 func frame(first byte, parts ...string) []byte {
 	b := strings.Join(parts, "")
-	return append(appendVarint([]byte{first}, uint32(len(b))), b...)
+	return append(binary.AppendUvarint([]byte{first}, uint64(len(b))), b...)
 }
 
 // props puts the property length before the parts.
 func props(parts ...string) string {
 	b := strings.Join(parts, "")
-	return string(appendVarint(nil, uint32(len(b)))) + b
+	return string(binary.AppendUvarint(nil, uint64(len(b)))) + b
 }
 
 // reasonOf returns the reason of err: 0 for none, 0xFF for an error that is not

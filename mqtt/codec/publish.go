@@ -166,14 +166,14 @@ func AppendPublish(dst []byte, version byte, m *session.Message, o PublishOption
 	}
 	dst = slices.Grow(dst, 1+varintSize(uint32(rest))+rest-len(m.Payload)+len(payload))
 	dst = append(dst, first)
-	dst = appendVarint(dst, uint32(rest))
+	dst = binary.AppendUvarint(dst, uint64(rest))
 	dst = binary.BigEndian.AppendUint16(dst, uint16(len(topic)))
 	dst = append(dst, topic...)
 	if o.QoS > 0 {
 		dst = binary.BigEndian.AppendUint16(dst, o.PacketID)
 	}
 	if version == Version5 {
-		dst = appendVarint(dst, uint32(props))
+		dst = binary.AppendUvarint(dst, uint64(props))
 		if o.HasExpiry {
 			dst = append(dst, propMessageExpiry)
 			dst = binary.BigEndian.AppendUint32(dst, o.Expiry)
@@ -184,7 +184,7 @@ func AppendPublish(dst []byte, version byte, m *session.Message, o PublishOption
 		}
 		for _, id := range o.SubscriptionIDs {
 			dst = append(dst, propSubscriptionID)
-			dst = appendVarint(dst, id)
+			dst = binary.AppendUvarint(dst, uint64(id))
 		}
 		dst = append(dst, m.Properties...)
 	}

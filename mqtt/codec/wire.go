@@ -154,15 +154,7 @@ func decodeVarint(b []byte) (v uint32, n int) {
 // [MQTT-1.5.5-1], but some older clients always write the remaining length with a fixed width.
 func isPaddedVarint(b []byte) bool { return len(b) > 1 && b[len(b)-1] == 0 }
 
-func appendVarint(dst []byte, v uint32) []byte {
-	for v >= 0x80 {
-		dst = append(dst, byte(v)|0x80)
-		v >>= 7
-	}
-	return append(dst, byte(v))
-}
-
-// varintSize returns how many bytes appendVarint appends.
+// varintSize returns the length of v as a variable byte integer, which binary.AppendUvarint encodes.
 func varintSize(v uint32) int {
 	switch {
 	case v < 1<<7:

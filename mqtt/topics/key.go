@@ -92,7 +92,7 @@ func NewTopicScan(filter string) *TopicScan {
 	plus := -1
 	for rest, more := filter, true; more; {
 		var level string
-		level, rest, more = cutLevel(rest)
+		level, rest, more = strings.Cut(rest, "/")
 		l := scanLevel{}
 		switch level {
 		case "+":

@@ -86,7 +86,7 @@ func checkText(s string) error {
 func checkWildcards(filter string) error {
 	for rest, more := filter, true; more; {
 		var level string
-		level, rest, more = cutLevel(rest)
+		level, rest, more = strings.Cut(rest, "/")
 		if strings.IndexByte(level, '#') >= 0 && (level != "#" || more) {
 			return ErrMultiEnd
 		}
@@ -151,11 +151,11 @@ func Covers(filter, sub string) bool {
 	fmore, smore := true, true
 	for fmore && smore {
 		var f, s string
-		f, filter, fmore = cutLevel(filter)
+		f, filter, fmore = strings.Cut(filter, "/")
 		if f == "#" {
 			return true
 		}
-		s, sub, smore = cutLevel(sub)
+		s, sub, smore = strings.Cut(sub, "/")
 		if s == "#" || f != s && f != "+" {
 			return false
 		}
@@ -172,8 +172,8 @@ func Overlaps(a, b string) bool {
 	for {
 		var la, lb string
 		var amore, bmore bool
-		la, a, amore = cutLevel(a)
-		lb, b, bmore = cutLevel(b)
+		la, a, amore = strings.Cut(a, "/")
+		lb, b, bmore = strings.Cut(b, "/")
 		switch {
 		case la == "#" || lb == "#":
 			return true
@@ -201,12 +201,4 @@ func canonicalFilter(filter string) string {
 // isDollarExcluded reports whether filter begins with a wildcard and other with $, which rules out a match.
 func isDollarExcluded(filter, other string) bool {
 	return filter != "" && (filter[0] == '+' || filter[0] == '#') && other != "" && other[0] == '$'
-}
-
-// cutLevel splits s after its first level. more reports whether another level follows, even an empty one.
-func cutLevel(s string) (level, rest string, more bool) {
-	if before, after, ok := strings.Cut(s, "/"); ok {
-		return before, after, true
-	}
-	return s, "", false
 }

@@ -89,7 +89,7 @@ func (tx *Tx[V]) set(filter string, v V, noCopy bool) {
 	for rest, more := filter, true; more; {
 		whole := rest
 		var level string
-		level, rest, more = cutLevel(rest)
+		level, rest, more = strings.Cut(rest, "/")
 		next := n.child(tx.snap.hash, level)
 		if next == nil {
 			// One compressed node holds all the remaining levels.
@@ -139,7 +139,7 @@ func (tx *Tx[V]) remove(n *node[V], rest string, more bool) *node[V] {
 		n.hasValue, n.value = false, none
 		return n
 	}
-	level, rest, more := cutLevel(rest)
+	level, rest, more := strings.Cut(rest, "/")
 	old := n.child(tx.snap.hash, level)
 	if _, ok := old.tail(); ok {
 		tx.removeChild(n, level)
@@ -178,7 +178,7 @@ func (s *Snapshot[V]) Get(filter string) (v V, ok bool) {
 	n := s.root
 	for rest, more := filter, true; more; {
 		var level string
-		level, rest, more = cutLevel(rest)
+		level, rest, more = strings.Cut(rest, "/")
 		if n = n.child(s.hash, level); n == nil {
 			return v, false
 		}
@@ -203,7 +203,7 @@ func (s *Snapshot[V]) Match(dst []V, topic string) []V {
 		return k.match(s.hash, dst, topic)
 	}
 	// Wildcards must not match a first level that begins with $ [MQTT-4.7.2-1].
-	level, rest, more := cutLevel(topic)
+	level, rest, more := strings.Cut(topic, "/")
 	if n := k.findLiteral(s.hash, level); n != nil {
 		dst = n.match(s.hash, dst, rest, more)
 	}
@@ -241,7 +241,7 @@ func (k *childSet[V]) match(h hasher, dst []V, topic string) []V {
 	if k.plus == nil && k.count == 0 {
 		return dst
 	}
-	level, rest, more := cutLevel(topic)
+	level, rest, more := strings.Cut(topic, "/")
 	if n := k.findLiteral(h, level); n != nil {
 		dst = n.match(h, dst, rest, more)
 	}
@@ -261,7 +261,7 @@ func (s *Snapshot[V]) Steps(topic string) int {
 }
 
 func (k *childSet[V]) countSteps(h hasher, topic string) (sum int) {
-	level, rest, more := cutLevel(topic)
+	level, rest, more := strings.Cut(topic, "/")
 	for _, n := range [...]*node[V]{k.findLiteral(h, level), k.plus} {
 		if n == nil {
 			continue

@@ -47,7 +47,7 @@ func (tx *Tx[V]) writableTable(t *table[V]) *table[V] {
 // into a new child. tx must own n.
 func (tx *Tx[V]) splitNode(n *node[V]) {
 	tail, _ := n.tail()
-	level, _, _ := cutLevel(tail)
+	level, _, _ := strings.Cut(tail, "/")
 	c := &node[V]{edit: tx.edit, text: tail, levelLen: uint16(len(level)), hasValue: true, value: n.value}
 	var none V
 	n.hasValue, n.value = false, none

@@ -18,6 +18,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/moment"
 	"github.com/mqcluster/mqcluster/login"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
@@ -287,9 +288,7 @@ func (s *Service) toAPIUser(rec *logpb.User, u auth.User, roles *auth.RoleIndex)
 			CheckedAt: s.Store.Wall(rec.CheckedAt), Refusal: u.Refusal,
 		}
 	}
-	if rec.ExpiresAt != 0 {
-		shown.Expires = time.UnixMilli(rec.ExpiresAt).UTC()
-	}
+	shown.Expires = moment.FromMillis(rec.ExpiresAt)
 	return shown
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/moment"
 )
 
 const maxSilenceDuration = 366 * 24 * time.Hour
@@ -127,8 +128,6 @@ func toAPISilence(rec *logpb.Silence) api.Silence {
 	if rec.Alarm != nil {
 		out.Alarm = strconv.FormatUint(rec.Alarm.Id, 10)
 	}
-	if rec.Until != 0 {
-		out.Until = time.UnixMilli(rec.Until).UTC()
-	}
+	out.Until = moment.FromMillis(rec.Until)
 	return out
 }

@@ -8,8 +8,9 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
-	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/mqcluster/mqcluster/admin/syslog"
 	"github.com/mqcluster/mqcluster/api"
@@ -216,27 +217,14 @@ func (s *Service) ProposeEach(ctx context.Context, items []*logpb.Item, check fu
 // InParallel calls f for 0 to n-1 on up to workers goroutines, waits for them, and returns the first error.
 // An error cancels the context of the other calls.
 func InParallel(ctx context.Context, n, workers int, f func(ctx context.Context, i int) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	next := make(chan int)
-	var all sync.WaitGroup
-	for range min(n, workers) {
-		all.Go(func() {
-			for i := range next {
-				if err := f(ctx, i); err != nil {
-					cancel(err)
-				}
-			}
-		})
+	group, calls := errgroup.WithContext(ctx)
+	group.SetLimit(workers)
+	for i := 0; i < n && calls.Err() == nil; i++ {
+		group.Go(func() error { return f(calls, i) })
 	}
-	for i := range n {
-		select {
-		case next <- i:
-		case <-ctx.Done():
-		}
+	if group.Wait() != nil {
+		return context.Cause(calls)
 	}
-	close(next)
-	all.Wait()
 	return context.Cause(ctx)
 }
 

@@ -231,13 +231,12 @@ func (s *Service) WatchClients(ctx context.Context, _ api.None, yield func(api.C
 		}
 	}
 	api.Listening(ctx)
-	tick := time.NewTicker(eventsPollTimeout)
-	defer tick.Stop()
+	tick := time.Tick(eventsPollTimeout)
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
+		case <-tick:
 			follow()
 		case e := <-out:
 			if err := yield(e); err != nil {

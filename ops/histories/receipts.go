@@ -197,9 +197,7 @@ func toAPIReceipt(rc *receipts.Receipt) api.Receipt {
 		Answer: string(rc.Answer), Reason: string(rc.Reason), Detail: rc.Describe(),
 		MaybeSent: rc.MaybeSent, User: rc.User, Node: rc.Node, ReasonCode: int(rc.Code), Retained: rc.Retained, Member: rc.Member,
 	}
-	if rc.When != 0 {
-		out.At = time.UnixMilli(rc.When).UTC()
-	}
+	out.At = moment.FromMillis(rc.When)
 	if rc.OfflineSince != 0 {
 		out.OfflineSince, out.OfflineReason = time.UnixMilli(rc.OfflineSince).UTC(), rc.OfflineReason.String()
 	}

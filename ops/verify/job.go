@@ -197,15 +197,14 @@ func (svc *Service) checkLog(ctx context.Context, p *dutycycle.Throttle) (damage
 
 // awaitSumRequest returns the next partitions to hash, or false when ctx ends. It calls touch every second.
 func (j *job) awaitSumRequest(ctx context.Context, touch func()) (parts []int, more bool) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
+	tick := time.Tick(time.Second)
 	for {
 		select {
 		case <-ctx.Done():
 			return nil, false
 		case parts := <-j.sumRequests:
 			return parts, true
-		case <-tick.C:
+		case <-tick:
 			touch()
 		}
 	}
@@ -217,14 +216,13 @@ func (svc *Service) handlePoll(ctx context.Context, r request) (jobResult, error
 	if err != nil {
 		return jobResult{}, err
 	}
-	wait := time.NewTimer(pollTimeout)
-	defer wait.Stop()
+	wait := time.After(pollTimeout)
 	select {
 	case <-j.readyChan():
 		j.mu.Lock()
 		defer j.mu.Unlock()
 		return j.result, nil
-	case <-wait.C:
+	case <-wait:
 		return jobResult{}, nil
 	case <-svc.ctx.Done():
 		return jobResult{}, errNoVerification

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"text/template"
 
-	"github.com/mqcluster/mqcluster/loadgen"
+	"github.com/mqcluster/mqcluster/internal/units"
 )
 
 //go:embed *.md.tmpl
@@ -28,8 +28,8 @@ func (r *results) render(page string) error {
 		"number":  number,
 		"whole":   whole,
 		"rounded": rounded,
-		"count":   loadgen.Thousands,
-		"integer": func(n int) string { return loadgen.Thousands(int64(n)) },
+		"count":   units.Thousands[int64],
+		"integer": units.Thousands[int],
 		"percent": func(r *result) float64 { return r.CPU * r.Rate / 1e4 },
 		"labels":  labels,
 	}).ParseFS(templates, "*.md.tmpl")
@@ -77,7 +77,7 @@ func (r *results) renderSizing(t *template.Template, path string) error {
 	return os.WriteFile(path, text.Bytes(), 0o644)
 }
 
-func whole(v float64) string { return loadgen.Thousands(int64(math.Round(v))) }
+func whole(v float64) string { return units.Thousands(int64(math.Round(v))) }
 
 // number rounds to a whole number from 10, and keeps decimals below that.
 func number(v float64) string {

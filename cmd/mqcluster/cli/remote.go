@@ -114,10 +114,7 @@ func CallPaced[Q, A any](ctx context.Context, r *Remote, do api.Do[Q, A], reques
 	defer cancel()
 	for {
 		response, err := do(ctx, request)
-		if err == nil || fault.KindOf(err) != fault.TooMany {
-			return response, err
-		}
-		if !backoff.Sleep(ctx, rateLimitDelay) {
+		if err == nil || fault.KindOf(err) != fault.TooMany || !backoff.Sleep(ctx, rateLimitDelay) {
 			return response, err
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"sync/atomic"
 	"time"
+
+	"github.com/mqcluster/mqcluster/internal/units"
 )
 
 type cleanup struct {
@@ -129,7 +131,7 @@ func (d *runner) printSummary() {
 		t.fillView(&v)
 		for _, s := range v.subscribers {
 			fmt.Fprintf(d.out, "%s: %s acknowledged, %s delivered, %d duplicates, %d out of order, %d lost",
-				s.name, withCommas(s.counts.acked), withCommas(s.counts.delivered), s.counts.duplicates, s.counts.outOfOrder, s.counts.lost)
+				s.name, units.Thousands(s.counts.acked), units.Thousands(s.counts.delivered), s.counts.duplicates, s.counts.outOfOrder, s.counts.lost)
 			if s.counts.pending > 0 {
 				fmt.Fprintf(d.out, ", %d in flight", s.counts.pending)
 			}

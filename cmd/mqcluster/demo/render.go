@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/internal/units"
 )
 
 // style is the parameter of an ANSI SGR escape sequence, or empty for plain text.
@@ -97,7 +98,7 @@ func nodeLines(nodes []nodeView) []line {
 			lease = span{"  none", yellow}
 		}
 		out = append(out, append(l, role, lease, span{fmt.Sprintf(" %10s %8d %9.0f %6.0f %8d",
-			withCommas(int(n.applied)), n.clients, n.in, n.out, n.pid), noStyle}))
+			units.Thousands(int(n.applied)), n.clients, n.in, n.out, n.pid), noStyle}))
 	}
 	return out
 }
@@ -125,8 +126,8 @@ func subscriberLines(v view) []line {
 			lost = red
 		}
 		out = append(out, line{
-			{fmt.Sprintf("%-12s %9s %10s %6d %10s ", s.name, withCommas(s.counts.acked), withCommas(s.counts.delivered),
-				s.counts.duplicates, withCommas(s.counts.pending)), noStyle},
+			{fmt.Sprintf("%-12s %9s %10s %6d %10s ", s.name, units.Thousands(s.counts.acked), units.Thousands(s.counts.delivered),
+				s.counts.duplicates, units.Thousands(s.counts.pending)), noStyle},
 			{fmt.Sprintf("%5d", s.counts.lost), lost},
 			{fmt.Sprintf(" %9s  %s", gap, s.location), noStyle},
 		})

@@ -129,11 +129,3 @@ func TestFoldCanBeCopied(t *testing.T) {
 		}
 	}
 }
-
-func TestThousands(t *testing.T) {
-	for n, want := range map[int]string{0: "0", 999: "999", 1000: "1,000", 12345: "12,345", 1002003: "1,002,003", -1500: "-1,500"} {
-		if got := withCommas(n); got != want {
-			t.Errorf("%d is written %s", n, got)
-		}
-	}
-}

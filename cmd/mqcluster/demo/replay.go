@@ -11,6 +11,7 @@ import (
 
 	"github.com/eclipse/paho.golang/paho"
 
+	"github.com/mqcluster/mqcluster/internal/units"
 	"github.com/mqcluster/mqcluster/mqtt/playback"
 )
 
@@ -54,7 +55,7 @@ func (a *replayClient) onMessage(p *paho.Publish) {
 func (a *replayClient) checkComplete() error {
 	sum := a.tracker.totals(time.Now())
 	if missing, gaps := sum.pending+sum.lost, a.gaps.Load(); missing > 0 || sum.outOfOrder > 0 || gaps > 0 {
-		return fmt.Errorf("%w: the replay has %s messages missing, %s out of order and %d gaps", errLost, withCommas(missing), withCommas(sum.outOfOrder), gaps)
+		return fmt.Errorf("%w: the replay has %s messages missing, %s out of order and %d gaps", errLost, units.Thousands(missing), units.Thousands(sum.outOfOrder), gaps)
 	}
 	return nil
 }
@@ -81,6 +82,6 @@ func (s *scenario) checkReplay(ctx context.Context) error {
 		s.addEvent(badEvent, "%v", err)
 		return err
 	}
-	s.addEvent(goodEvent, "a new client replayed all %s from %s, in order, across the kill", withCommas(a.tracker.totals(time.Now()).acked), s.killed.Name)
+	s.addEvent(goodEvent, "a new client replayed all %s from %s, in order, across the kill", units.Thousands(a.tracker.totals(time.Now()).acked), s.killed.Name)
 	return nil
 }

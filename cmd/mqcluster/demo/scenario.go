@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/mqcluster/mqcluster/internal/units"
 )
 
 const (
@@ -194,7 +196,7 @@ func (s *scenario) restartKilledNode(ctx context.Context) error {
 		return err
 	}
 	s.addEvent(goodEvent, "%s caught up on %s entries and was ready after %s",
-		n.Name, withCommas(missed), formatMillis(time.Since(at)))
+		n.Name, units.Thousands(missed), formatMillis(time.Since(at)))
 	s.setPhase("%d nodes are serving again", len(s.cluster.nodes))
 	return s.pause(ctx, recoveredDelay)
 }
@@ -228,10 +230,10 @@ func (s *scenario) reconnectLaptop(ctx context.Context) error {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case after.lost > 0 || state.sessionsLost > 0:
-		s.addEvent(badEvent, "the laptop is back %s and is missing %s of %s queued messages", t.location(&t.laptop.client), withCommas(after.lost), withCommas(before.pending))
+		s.addEvent(badEvent, "the laptop is back %s and is missing %s of %s queued messages", t.location(&t.laptop.client), units.Thousands(after.lost), units.Thousands(before.pending))
 	default:
 		s.addEvent(goodEvent, "the laptop is back %s with its session and %s queued messages",
-			t.location(&t.laptop.client), withCommas(before.pending))
+			t.location(&t.laptop.client), units.Thousands(before.pending))
 	}
 	return nil
 }
@@ -293,6 +295,6 @@ func (s *scenario) checkForLoss(ctx context.Context) error {
 	}
 	sum := t.control.tracker.totals(time.Now())
 	s.addEvent(goodEvent, "nothing was lost: %s acknowledged and delivered in order, %d duplicates",
-		withCommas(sum.acked), sum.duplicates)
+		units.Thousands(sum.acked), sum.duplicates)
 	return nil
 }

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/eclipse/paho.golang/paho"
+
+	"github.com/mqcluster/mqcluster/internal/units"
 )
 
 // Ten sensors publish 20 messages per second each.
@@ -229,10 +231,10 @@ func (t *traffic) checkGuarantees() error {
 	for _, s := range []*subscriber{t.control, t.laptop} {
 		sum, state := s.tracker.totals(time.Now()), s.state()
 		if sum.lost > 0 {
-			broken = append(broken, fmt.Sprintf("%s lost %s acknowledged messages", s.id, withCommas(sum.lost)))
+			broken = append(broken, fmt.Sprintf("%s lost %s acknowledged messages", s.id, units.Thousands(sum.lost)))
 		}
 		if sum.outOfOrder > 0 {
-			broken = append(broken, fmt.Sprintf("%s received %s out of order", s.id, withCommas(sum.outOfOrder)))
+			broken = append(broken, fmt.Sprintf("%s received %s out of order", s.id, units.Thousands(sum.outOfOrder)))
 		}
 		if state.sessionsLost > 0 {
 			broken = append(broken, fmt.Sprintf("%s lost its session %d times", s.id, state.sessionsLost))

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/mqcluster/mqcluster/internal/units"
 )
 
 type nodeView struct {
@@ -90,14 +92,4 @@ func (b *timeline) allEvents() []event {
 	return append([]event(nil), b.events...)
 }
 
-func formatMillis(d time.Duration) string { return withCommas(int(d.Milliseconds())) + " ms" }
-
-func withCommas(n int) string {
-	if n < 0 {
-		return "-" + withCommas(-n)
-	}
-	if n < 1000 {
-		return fmt.Sprint(n)
-	}
-	return fmt.Sprintf("%s,%03d", withCommas(n/1000), n%1000)
-}
+func formatMillis(d time.Duration) string { return units.Thousands(int(d.Milliseconds())) + " ms" }
