@@ -6,6 +6,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -203,9 +204,7 @@ func Open(ctx context.Context, cfg Config, deps Deps) (*Broker, error) {
 	if deps.Routes == nil {
 		deps.Routes = noRoutes{}
 	}
-	if deps.Logger == nil {
-		deps.Logger = slog.New(slog.DiscardHandler)
-	}
+	deps.Logger = cmp.Or(deps.Logger, slog.New(slog.DiscardHandler))
 	b := &Broker{
 		deps: deps, log: deps.Logger, reachable: deps.Routes.Reachable,
 		clients: map[string]*client{}, conns: map[*client]struct{}{}, disconnects: map[connKey]*pendingDisconnect{},

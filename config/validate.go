@@ -263,7 +263,7 @@ func (c *Config) warnings() []string {
 			warnings = append(warnings, fmt.Sprintf("listener %s on %s accepts clients without a user name", l.Name, l.Address))
 		}
 	}
-	if levels := c.Limits.TopicLevels; levels > topics.MaxLevels { // not an error: released versions accept it
+	if levels := c.Limits.TopicLevels; levels > topics.MaxLevels { // not an error: 0.6.0 accepts it
 		warnings = append(warnings, fmt.Sprintf("limits.topic_levels is %d, but at most %d levels are supported, so %[2]d applies: lower the value or remove the key", levels, topics.MaxLevels))
 	}
 	host, _, err := net.SplitHostPort(c.Health.Listen)
@@ -321,7 +321,7 @@ func (c *Config) backupDirWarnings() []string {
 	switch {
 	case dir == "", backup.IsS3(dir):
 		return nil
-	case regexp.MustCompile(`/[a-z][a-z0-9]+:/`).MatchString(dir): // older versions of init stored URLs in this form
+	case regexp.MustCompile(`/[a-z][a-z0-9]+:/`).MatchString(dir): // a URL that was made into an absolute path
 		why = "looks like a URL but is a local directory: nothing is uploaded"
 	case regexp.MustCompile(`(^|/)([^/]+:(/|$)|[^/]+@[^/]+:)`).MatchString(dir):
 		why = "looks like HOST:PATH but is a local directory: mount the share and specify its mount point"

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"math"
 	"slices"
@@ -35,10 +36,7 @@ func chooseMember(members []groupMember, seed uint64, except *sess) (groupMember
 			waiting++
 		}
 	}
-	n := connected
-	if n == 0 {
-		n = waiting
-	}
+	n := cmp.Or(connected, waiting)
 	if n == 0 {
 		return groupMember{}, false
 	}

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -128,9 +129,7 @@ func (a *applier) acceptTrimmedOutState(s *sess, m *logpb.Out) bool {
 	if old == nil || m.Copy != 0 { // The record may be that of another copy.
 		return false
 	}
-	if m.Message == nil {
-		m.Message = old.Message
-	}
+	m.Message = cmp.Or(m.Message, old.Message)
 	return true
 }
 

@@ -108,22 +108,14 @@ type Store struct {
 
 // Open opens or creates the state in cfg.Dir. It loads sessions and subscriptions, but no messages.
 func Open(_ context.Context, cfg Config, deps Deps) (_ *Store, err error) {
-	if cfg.CacheBytes == 0 {
-		cfg.CacheBytes = 32 << 20
-	}
-	if cfg.MemTableBytes == 0 {
-		cfg.MemTableBytes = 16 << 20
-	}
+	cfg.CacheBytes = cmp.Or(cfg.CacheBytes, 32<<20)
+	cfg.MemTableBytes = cmp.Or(cfg.MemTableBytes, 16<<20)
 	cfg.simulated = cfg.FS != nil
 	if cfg.FS == nil {
 		cfg.FS = vfs.Default
 	}
-	if cfg.Deadline == 0 {
-		cfg.Deadline = 10 * time.Second
-	}
-	if deps.Logger == nil {
-		deps.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Deadline = cmp.Or(cfg.Deadline, 10*time.Second)
+	deps.Logger = cmp.Or(deps.Logger, slog.New(slog.DiscardHandler))
 	if deps.Halt == nil {
 		deps.Halt = func(err error) { panic(err) }
 	}

@@ -1,9 +1,11 @@
 package loadgen
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,10 +30,7 @@ func (r *run) runConnects(ctx context.Context) error {
 	}
 	before := r.sampleUsage()
 	r.startClock()
-	n := c.Count
-	if n == 0 {
-		n = int(^uint32(0) >> 1)
-	}
+	n := cmp.Or(c.Count, math.MaxInt32)
 	var mu sync.Mutex
 	var times, waits histogram
 	var made, resumed atomic.Int64

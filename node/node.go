@@ -4,6 +4,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto"
 	"errors"
@@ -161,9 +162,7 @@ func Open(ctx context.Context, cfg config.Config, deps Deps) (*Node, error) {
 // openOnce is one attempt of Open. If damage, found by the previous attempt, is not nil, it first rebuilds
 // the node.
 func openOnce(ctx context.Context, cfg config.Config, deps Deps, damage *bootstrap.RebuildCause) (_ *Node, err error) {
-	if deps.Logger == nil {
-		deps.Logger = slog.New(slog.DiscardHandler)
-	}
+	deps.Logger = cmp.Or(deps.Logger, slog.New(slog.DiscardHandler))
 	if deps.Fatal == nil {
 		deps.Fatal = func(err error) { panic(err) }
 	}

@@ -16,9 +16,7 @@ trap 'rm -rf "$tmp"' EXIT
 mkdir "$tmp/tree" "$tmp/base" "$tmp/work"
 git archive "$base" | tar -x -C "$tmp/tree"
 
-# Up to release 0.5.0, this benchmark fills the memory unless BENCHTIME is a count, such as 1x.
 skip=${SKIP:-}
-if git merge-base --is-ancestor "$base" 66ec7b7f && [[ ${BENCHTIME:-} != *x ]]; then skip+="${skip:+|}^BenchmarkComeBack$"; fi
 
 # build SIDE FOLDER PACKAGE makes one test binary, if the package has benchmarks.
 build() {

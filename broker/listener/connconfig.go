@@ -33,9 +33,7 @@ func (l *Listener) Configure(cfg Config, service Service) error {
 		return fmt.Errorf("listener %s: Serve and, for %s, TLS are needed", cfg.Name, cfg.Kind)
 	}
 	s := &connConfig{Config: cfg, Service: service, log: l.deps.Logger}
-	if s.log == nil {
-		s.log = slog.New(slog.DiscardHandler)
-	}
+	s.log = cmp.Or(s.log, slog.New(slog.DiscardHandler))
 	s.log = s.log.With("listener", cfg.Name)
 	var err error
 	if s.metrics, err = newMetrics(l.deps.Registerer, cfg.Name); err != nil {

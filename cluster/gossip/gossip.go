@@ -6,6 +6,7 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -96,9 +97,7 @@ type Gossip struct {
 
 // Open starts gossip and contacts the members in the background, without waiting for them.
 func Open(deps Deps) (*Gossip, error) {
-	if deps.Logger == nil {
-		deps.Logger = slog.New(slog.DiscardHandler)
-	}
+	deps.Logger = cmp.Or(deps.Logger, slog.New(slog.DiscardHandler))
 	met, err := newMetrics(deps.Registerer)
 	if err != nil {
 		return nil, fmt.Errorf("register the gossip metrics: %w", err)

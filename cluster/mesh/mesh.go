@@ -143,9 +143,7 @@ type Mesh struct {
 // Open binds the port, so that a conflict is reported early. No connection is accepted before Start.
 func Open(ctx context.Context, cfg Config, deps Deps) (*Mesh, error) {
 	cfg.setDefaults()
-	if deps.Logger == nil {
-		deps.Logger = slog.New(slog.DiscardHandler)
-	}
+	deps.Logger = cmp.Or(deps.Logger, slog.New(slog.DiscardHandler))
 	if deps.SameReleaseOnly == nil {
 		deps.SameReleaseOnly = func(string) bool { return false }
 	}

@@ -103,9 +103,7 @@ func (c *Cell) As(k Kind) (Value, error) { return c.convert(k, c.converter()) }
 // AsTimeIn is like As(Time), but reads a time without an offset in zone, unless the field has its own zone.
 func (c *Cell) AsTimeIn(zone *time.Location) (Value, error) {
 	how := c.converter()
-	if how.zone == nil {
-		how.zone = zone
-	}
+	how.zone = cmp.Or(how.zone, zone)
 	return c.convert(Time, how)
 }
 

@@ -135,9 +135,7 @@ type Forwarder struct {
 // Open starts a forwarder without peers.
 func Open(_ context.Context, cfg Config, deps Deps) (*Forwarder, error) {
 	cfg.setDefaults()
-	if deps.Logger == nil {
-		deps.Logger = slog.New(slog.DiscardHandler)
-	}
+	deps.Logger = cmp.Or(deps.Logger, slog.New(slog.DiscardHandler))
 	if deps.MustHold == nil {
 		deps.MustHold = func() bool { return false }
 	}

@@ -92,7 +92,7 @@ func (a *Console) ParseTime(text string, now time.Time) (time.Time, error) {
 	return moment.ParseIn(text, now, a.InputZone())
 }
 
-// ResolveTime replaces a time that the user has typed with a form that a node of any version reads, and returns the
+// ResolveTime replaces a time that the user has typed with a form that needs no time zone setting, and returns the
 // time. It keeps a duration, which then counts back from the node's clock. An empty text gives the zero time.
 func (a *Console) ResolveTime(name string, text *string, now time.Time) (time.Time, error) {
 	if *text == "" {
