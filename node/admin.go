@@ -64,8 +64,8 @@ func (n *Node) openAdmin(ctx context.Context) (err error) {
 // because it registers RPC handlers.
 func (n *Node) openOperator(ctx context.Context) (err error) {
 	d := ops.Deps{
-		Config: n.Config, Version: n.deps.Version, Started: n.started, JoinedName: n.joinedName, StoreID: n.storeID, Generation: n.generation,
-		LoginFile: n.dir.Logins(),
+		Config: n.Config, Version: n.deps.Version, Started: n.started, LoginFile: n.dir.Logins(),
+		JoinedName: n.record.ClusterName, StoreID: n.record.Store, Generation: n.record.Generation,
 		Node: ops.Node{
 			Endpoint: n.endpoint.Status,
 			Serving:  n.listeners.isAnyOpen, Closed: n.listeners.problems, Admitting: n.admitting.Load, Admit: n.updateAdmission, Awaiting: n.awaitedMembers,

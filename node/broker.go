@@ -73,14 +73,10 @@ func (m migration) InProgress() bool { return m.n.store.Connectors()[fsm.MoveCon
 // Arrive starts to fetch the session of a client that has logged in from the old broker.
 func (m migration) Arrive(a broker.Arrival) func(*fsm.Claimed) bool { return m.n.connectors.Arrive(a) }
 
-func (n *Node) openConnectors(ctx context.Context) error {
-	m, err := n.dir.ReadRecord()
-	if err != nil {
-		return err
-	}
+func (n *Node) openConnectors(ctx context.Context) (err error) {
 	n.connectors, err = connector.Open(ctx, connector.Deps{
-		ClusterID: m.ClusterID, Generation: m.Generation, Cluster: n.cluster, Store: n.store, Broker: n.broker, Sealer: n.authority, History: n.recorded,
-		OpenSession: n.openConnectorSession, HasLease: n.hasLease, Logger: n.log, Registerer: n.reg,
+		ClusterID: n.record.ClusterID, Generation: n.record.Generation, Cluster: n.cluster, Store: n.store, Broker: n.broker, Sealer: n.authority,
+		History: n.recorded, OpenSession: n.openConnectorSession, HasLease: n.hasLease, Logger: n.log, Registerer: n.reg,
 	})
 	if err != nil {
 		return err

@@ -6,8 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/mqcluster/mqcluster/cluster/diskspace"
 	"github.com/mqcluster/mqcluster/internal/metricset"
 )
@@ -23,22 +21,14 @@ func (n *Node) openDiskMonitor(context.Context) error {
 		return err
 	}
 	n.disk = d
-	for name, f := range map[string]struct {
-		help string
-		get  func() float64
-	}{
-		"storage_free_bytes":    {"Free bytes on the volume of the data directory.", func() float64 { _, free := d.Poll(); return float64(free) }},
-		"storage_low_bytes":     {"Low disk space threshold: storage.low.", func() float64 { low, _ := d.Thresholds(); return float64(low) }},
-		"storage_reserve_bytes": {"Disk space that is kept free: storage.reserve.", func() float64 { _, reserve := d.Thresholds(); return float64(reserve) }},
-		"storage_room":          {"Disk space state. 0: sufficient, 1: below storage.low, 2: down to storage.reserve.", func() float64 { return float64(d.State()) }},
-		"storage_refusing":      {"1 while durable publishes are refused because disks are nearly full.", func() float64 { return metricset.Bool(n.consensus != nil && n.consensus.IsQuorumDiskLow()) }},
-	} {
-		gauge := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "mqcluster_node_" + name, Help: f.help}, f.get)
-		if err := n.reg.Register(gauge); err != nil {
-			return err
-		}
-	}
-	return nil
+	set := metricset.New(n.reg, "mqcluster_node_")
+	set.GaugeFunc("storage_free_bytes", "Free bytes on the volume of the data directory.", func() float64 { _, free := d.Poll(); return float64(free) })
+	set.GaugeFunc("storage_low_bytes", "Low disk space threshold: storage.low.", func() float64 { low, _ := d.Thresholds(); return float64(low) })
+	set.GaugeFunc("storage_reserve_bytes", "Disk space that is kept free: storage.reserve.", func() float64 { _, reserve := d.Thresholds(); return float64(reserve) })
+	set.GaugeFunc("storage_room", "Disk space state. 0: sufficient, 1: below storage.low, 2: down to storage.reserve.", func() float64 { return float64(d.State()) })
+	set.GaugeFunc("storage_refusing", "1 while durable publishes are refused because disks are nearly full.",
+		func() float64 { return metricset.Bool(n.consensus != nil && n.consensus.IsQuorumDiskLow()) })
+	return set.Err()
 }
 
 func (n *Node) logDiskStateChange(ctx context.Context) {

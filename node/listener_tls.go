@@ -128,7 +128,7 @@ func (s *tlsListeners) openForClients(c *config.Listener) (*mtls.Listener, error
 		return nil, nil
 	}
 	settings := c.TLS.Files()
-	settings.RequireClientCert, settings.RequestClientCert = c.TLS.RequireClientCert, c.Identity == config.IdentityCN || c.Identity == config.IdentitySAN
+	settings.RequireClientCert, settings.RequestClientCert = c.TLS.RequireClientCert, c.HasIdentity()
 	settings.MinVersion, settings.Ciphers = c.TLS.MinVersion, c.TLS.Ciphers
 	settings.Revoked, settings.Postdated = s.n.store.Revoked, s.n.authority.HasPostdatedCerts
 	settings.CheckUnrecorded, settings.OnReload = s.n.authority.CheckUnrecorded, s.n.access.PolicyChanged

@@ -91,7 +91,7 @@ func (n *Node) checkRemoved() {
 	if len(members) == 0 {
 		return
 	}
-	if m := n.cluster.Member(n.Config().Node.ID); m != nil && m.Store == n.storeID {
+	if m := n.cluster.Member(n.Config().Node.ID); m != nil && m.Store == n.record.Store {
 		n.wasMember.Store(true)
 	} else if n.wasMember.Load() {
 		n.markLeft("this node was removed from the cluster")
@@ -112,13 +112,9 @@ func (n *Node) HasServed() bool { return n.served.Load() }
 func (n *Node) Ready() api.Readiness { return n.operator.Ready() }
 
 func (n *Node) openMembership(context.Context) error {
-	m, err := n.dir.ReadRecord()
-	if err != nil {
-		return err
-	}
 	n.members = membership.Open(n.ctx, membership.Deps{
 		Config: n.Config, Cluster: n.cluster, Consensus: n.consensus, Store: n.store, Authority: n.authority, Mesh: n.mesh,
-		OnAddress: n.addresses.addVerified, InitialNodes: n.forming.initialNodes, Record: m, Logger: n.log, CheckRemoval: n.history.CheckRemoval,
+		OnAddress: n.addresses.addVerified, InitialNodes: n.forming.initialNodes, Record: n.record, Logger: n.log, CheckRemoval: n.history.CheckRemoval,
 	})
 	return nil
 }

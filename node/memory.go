@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mqcluster/mqcluster/internal/metricset"
 	"github.com/mqcluster/mqcluster/internal/wakeup"
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -136,18 +137,10 @@ func newMemoryMonitor(limit uint64, log *slog.Logger, reg prometheus.Registerer)
 	for _, name := range append(liveMemoryMetrics(), mappedMemoryMetrics()...) {
 		m.samples = append(m.samples, metrics.Sample{Name: name})
 	}
-	for _, g := range []struct {
-		name, help string
-		value      func() float64
-	}{
-		{"mqcluster_node_memory_limit_bytes", "The effective memory limit: limits.memory, or its automatic value.", func() float64 { return float64(m.limit) }},
-		{"mqcluster_node_memory_used_bytes", "Live memory at the most recent garbage collection.", func() float64 { return float64(m.used.Load()) }},
-	} {
-		if err := reg.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: g.name, Help: g.help}, g.value)); err != nil {
-			return nil, err
-		}
-	}
-	return m, nil
+	gauges := metricset.New(reg, "mqcluster_node_memory_")
+	gauges.GaugeFunc("limit_bytes", "The effective memory limit: limits.memory, or its automatic value.", func() float64 { return float64(m.limit) })
+	gauges.GaugeFunc("used_bytes", "Live memory at the most recent garbage collection.", func() float64 { return float64(m.used.Load()) })
+	return m, gauges.Err()
 }
 
 // startMemoryMonitor must run before the Raft log is replayed, which creates much garbage on a small heap.

@@ -118,12 +118,8 @@ func (b *addressBook) members() map[string]string {
 	return maps.Clone(b.state)
 }
 
-func (n *Node) openMesh(ctx context.Context) error {
-	m, err := n.dir.ReadRecord()
-	if err != nil {
-		return err
-	}
-	for node, address := range m.Peers {
+func (n *Node) openMesh(ctx context.Context) (err error) {
+	for node, address := range n.record.Peers {
 		n.addresses.addHint(node, address)
 	}
 	n.loadMemberAddresses()
@@ -200,12 +196,7 @@ func (n *Node) deliverRemote(_ string, batch []forward.Delivery) {
 }
 
 func (n *Node) openConsensus(ctx context.Context) error {
-	m, err := n.dir.ReadRecord()
-	if err != nil {
-		return err
-	}
-	n.storeID, n.joinedName, n.generation = m.Store, m.ClusterName, m.Generation
-	cfg := bootstrap.ConsensusConfig(*n.Config(), m, n.deps.Version)
+	cfg := bootstrap.ConsensusConfig(*n.Config(), n.record, n.deps.Version)
 	cfg.CacheBytes = cacheSizesFor(n.mem.limit).log
 	rebuild := n.rebuild.last.Load()
 	cfg.DistrustSnapshot = rebuild.Stage == datadir.CatchingUp && rebuild.PeerSnapshot

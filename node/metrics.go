@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"crypto/x509"
-	"encoding/pem"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,38 +18,32 @@ import (
 // registerMetrics registers the metrics of the whole node and of the cluster, so all components must be
 // open. None has a label per client or topic: a scrape must cost the same with ten clients and with 100,000.
 func (n *Node) registerMetrics(context.Context) error {
-	all := []prometheus.Collector{
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "mqcluster_node_info", Help: "Always 1; the labels identify the running version and, in mqcluster, the cluster.",
-			ConstLabels: prometheus.Labels{"node": n.Config().Node.ID, "version": n.deps.Version, "feature_level": strconv.Itoa(fsm.Level), "mqcluster": n.clusterLabel()},
-		}, func() float64 { return 1 }),
-		&certExpiryCollector{n: n, days: prometheus.NewDesc("mqcluster_tls_certificate_days_left",
-			"Days until a certificate expires, for the node, the CA, each listener and api.cert_file.", []string{"certificate"}, nil)},
-	}
+	set := metricset.New(n.reg, "")
+	set.Add(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "mqcluster_node_info", Help: "Always 1; the labels identify the running version and, in mqcluster, the cluster.",
+		ConstLabels: prometheus.Labels{"node": n.Config().Node.ID, "version": n.deps.Version, "feature_level": strconv.Itoa(fsm.Level), "mqcluster": n.clusterLabel()},
+	}, func() float64 { return 1 }))
+	set.Add(&certExpiryCollector{n: n, days: prometheus.NewDesc("mqcluster_tls_certificate_days_left",
+		"Days until a certificate expires, for the node, the CA, each listener and api.cert_file.", []string{"certificate"}, nil)})
 	for _, g := range slices.Concat(n.gauges(), n.selfCheckGauges(), n.deviceGauges(), n.endpointGauges()) {
-		all = append(all, prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "mqcluster_" + g.name, Help: g.help, ConstLabels: g.labels}, g.value))
+		set.Add(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "mqcluster_" + g.name, Help: g.help, ConstLabels: g.labels}, g.value))
 	}
 	for what, visits := range map[string]func() uint64{
 		"connections": func() uint64 { return n.broker.ConnectionVisits() + n.access.ConnectionVisits() },
 		"sessions":    n.store.SessionVisits,
 	} {
-		all = append(all, prometheus.NewCounterFunc(prometheus.CounterOpts{
+		set.Add(prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "mqcluster_node_scanned_total", ConstLabels: prometheus.Labels{"what": what},
 			Help: "Connections and sessions that periodic tasks and scans have visited. Idle clients add almost nothing.",
 		}, func() float64 { return float64(visits()) }))
 	}
-	for _, c := range all {
-		if err := n.reg.Register(c); err != nil {
-			return err
-		}
-	}
-	return nil
+	return set.Err()
 }
 
 // clusterLabel returns a metric label that is the same on all members, and distinguishes clusters.
 // A cluster that was restored from this one's backup has the same ID, but another generation.
 func (n *Node) clusterLabel() string {
-	return strings.Trim(n.joinedName+"-"+n.identity.ClusterID()+"-"+n.generation, "-")
+	return strings.Trim(n.record.ClusterName+"-"+n.identity.ClusterID()+"-"+n.record.Generation, "-")
 }
 
 type gauge struct {
@@ -124,25 +117,14 @@ func (c *certExpiryCollector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(c.days, prometheus.GaugeValue, until.Sub(now).Hours()/24, name)
 	}
 	report("node", c.n.identity.NotAfter())
-	if until := earliestExpiry(c.n.identity.Material().CA); !until.IsZero() {
-		report("ca", until)
+	if cas := c.n.identity.CAs(); len(cas) > 0 {
+		report("ca", slices.MinFunc(cas, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter)
 	}
 	for _, t := range c.n.tls.list() {
 		if leaf := t.Leaf(); leaf != nil {
 			report("listener:"+t.Name, leaf.NotAfter)
 		}
 	}
-}
-
-// earliestExpiry returns when the first of the certificates expires, or the zero time if there is none.
-func earliestExpiry(certsPEM []byte) (first time.Time) {
-	for block, rest := pem.Decode(certsPEM); block != nil; block, rest = pem.Decode(rest) {
-		c, err := x509.ParseCertificate(block.Bytes)
-		if err == nil && (first.IsZero() || c.NotAfter.Before(first)) {
-			first = c.NotAfter
-		}
-	}
-	return first
 }
 
 // deviceScanInterval is how long the gauges that need a scan of all device records keep their values.

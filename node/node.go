@@ -79,11 +79,9 @@ type Node struct {
 	dir  datadir.Dir
 	disk *diskspace.Volume // nil if the system does not report free space
 	mem  *memoryMonitor
-	// storeID identifies the data directory that this node joined with. joinedName is the name that the
-	// cluster had at that time.
-	storeID, joinedName string
-	// generation changes with each restore and recovery.
-	generation string
+	// record is the node's identity and origin, as stored when it started. Its ClusterName is the name that the
+	// cluster had when the node joined.
+	record datadir.Record
 
 	identity        *mtls.Identity
 	keyring         *ca.Keyring
@@ -286,9 +284,9 @@ func (n *Node) lockDataDir(context.Context) error {
 	}
 	n.onClose("data directory", unlock)
 	n.restrictFileModes()
-	m, err := n.dir.ReadRecord()
-	n.forming.initial, n.listeners.witness = m.Forming, m.Witness
-	if err == nil && m.Recovering {
+	n.record, err = n.dir.ReadRecord()
+	n.forming.initial, n.listeners.witness = n.record.Forming, n.record.Witness
+	if err == nil && n.record.Recovering {
 		err = errors.New("mqcluster recover did not finish on this node: run it again")
 	}
 	return errors.Join(err, n.dir.EndCreation())
@@ -296,10 +294,6 @@ func (n *Node) lockDataDir(context.Context) error {
 
 // openIdentity loads the CA keyring and the node's TLS certificate, which it renews if it has expired.
 func (n *Node) openIdentity(context.Context) error {
-	m, err := n.dir.ReadRecord()
-	if err != nil {
-		return err
-	}
 	n.keyring = ca.NewKeyring(n.dir, n.Config().Passphrase)
 	if err := n.keyring.EncryptKeys(); err != nil {
 		return err
@@ -307,10 +301,10 @@ func (n *Node) openIdentity(context.Context) error {
 	if !n.keyring.IsEncrypted() {
 		n.log.Info("the CA key is stored unencrypted on this node, protected only by its file permissions: set ca.pass_file to encrypt it")
 	}
-	id, err := mtls.OpenIdentity(n.dir.TLS(), m.ClusterID)
+	id, err := mtls.OpenIdentity(n.dir.TLS(), n.record.ClusterID)
 	switch {
 	case errors.Is(err, mtls.ErrExpired):
-		id, err = n.keyring.RenewExpired(m.Node, err)
+		id, err = n.keyring.RenewExpired(n.record.Node, err)
 	case bootstrap.IsIdentityDamage(err):
 		err = fmt.Errorf("one of ca.crt, node.crt and node.key in %s is damaged (%w): %s", n.dir.TLS(), err, datadir.Remedy)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/metricset"
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/internal/wakeup"
 	"github.com/mqcluster/mqcluster/mqtt/session"
@@ -47,14 +48,13 @@ var trimReasons = [...]string{
 // open creates the trimmer and registers the queue metrics.
 func (q *queueLimiter) open(context.Context) error {
 	q.trimmer = q.n.store.NewTrimmer()
-	q.dropped = prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "mqcluster_queue_dropped_total",
-		Help: "Queued messages that this node dropped as leader because a limit was reached, by limit: per session (messages, " +
-			"bytes), by age (including expired messages), or cluster-wide (total_messages, total_bytes; each message counted " +
-			"once), or per tenant (tenant_bytes). " +
-			"share_ended counts those of share groups that were deleted with a subscription or session. " +
-			"delayed_late and delayed_denied count delayed messages that were dropped when they were due.",
-	}, []string{"reason"})
+	set := metricset.New(q.n.reg, "mqcluster_queue_")
+	q.dropped = set.CounterVec("dropped_total",
+		"Queued messages that this node dropped as leader because a limit was reached, by limit: per session (messages, "+
+			"bytes), by age (including expired messages), or cluster-wide (total_messages, total_bytes; each message counted "+
+			"once), or per tenant (tenant_bytes). "+
+			"share_ended counts those of share groups that were deleted with a subscription or session. "+
+			"delayed_late and delayed_denied count delayed messages that were dropped when they were due.", "reason")
 	for _, reason := range trimReasons {
 		if reason != "" {
 			q.dropped.WithLabelValues(reason)
@@ -63,22 +63,11 @@ func (q *queueLimiter) open(context.Context) error {
 	q.dropped.WithLabelValues(problems.ShareEnded)
 	q.dropped.WithLabelValues(problems.DelayedLate)
 	q.dropped.WithLabelValues(problems.DelayedDenied)
-	stored := func(name, help string, of func(messages, bytes int64) int64) prometheus.Collector {
-		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "mqcluster_queue_stored_" + name, Help: help}, func() float64 {
-			messages, bytes, _ := q.n.store.Stored()
-			return float64(of(messages, bytes))
-		})
-	}
-	for _, c := range []prometheus.Collector{
-		q.dropped,
-		stored("messages", "Messages queued for sessions in this node's store, each counted once.", func(m, _ int64) int64 { return m }),
-		stored("bytes", "Bytes of messages queued for sessions in this node's store, each message counted once.", func(_, b int64) int64 { return b }),
-	} {
-		if err := q.n.reg.Register(c); err != nil {
-			return err
-		}
-	}
-	return nil
+	set.GaugeFunc("stored_messages", "Messages queued for sessions in this node's store, each counted once.",
+		func() float64 { messages, _, _ := q.n.store.Stored(); return float64(messages) })
+	set.GaugeFunc("stored_bytes", "Bytes of messages queued for sessions in this node's store, each message counted once.",
+		func() float64 { _, bytes, _ := q.n.store.Stored(); return float64(bytes) })
+	return set.Err()
 }
 
 // countShareDrop notes that messages of a share group were deleted.

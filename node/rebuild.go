@@ -61,9 +61,11 @@ func (b *rebuilder) runPending(ctx context.Context) error {
 		Dir: b.n.dir, Address: cfg.Mesh.Advertise, ConfiguredPeers: bootstrap.ConfiguredPeers(cfg),
 		Send: bootstrap.NewMeshSender(b.n.identity), ReportWait: b.n.deps.Attend, Logger: b.n.log,
 	}.Run(ctx)
-	if err == nil {
-		b.last.Store(&r)
+	if err != nil {
+		return err
 	}
+	b.last.Store(&r)
+	b.n.record, err = b.n.dir.ReadRecord() // A rebuild from the peers changes the store ID and the peers.
 	return err
 }
 
