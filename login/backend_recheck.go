@@ -359,10 +359,8 @@ func (b *Backends) sampleCluster(ctx context.Context, s *backend.Backend) backen
 func (b *Backends) serveSample(ctx context.Context, backendName string) (backend.Sample, error) {
 	caller := cluster.Caller(ctx)
 	byPeer := caller != "" && caller != b.cluster.Node() // this node has already checked its own users
-	for _, s := range b.active() {
-		if s.Name == backendName && byPeer && !s.PerConnection {
-			return b.sampleNode(ctx, s), nil
-		}
+	if s := b.activeNamed(backendName); s != nil && byPeer && !s.PerConnection {
+		return b.sampleNode(ctx, s), nil
 	}
 	return backend.Sample{}, nil
 }

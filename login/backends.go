@@ -102,8 +102,13 @@ func (b *Backends) backendOf(name string) *backend.Backend {
 	if !u.Borrowed() {
 		return nil
 	}
+	return b.activeNamed(u.Source)
+}
+
+// activeNamed returns the active backend with this name, or nil.
+func (b *Backends) activeNamed(name string) *backend.Backend {
 	for _, s := range b.active() {
-		if s.Name == u.Source {
+		if s.Name == name {
 			return s
 		}
 	}
@@ -248,10 +253,8 @@ func (b *Backends) serveLockoutStatus(ctx context.Context, l backend.Login) (bac
 
 // anyLDAPBackend returns an LDAP client, or nil. It prefers one in use, which knows the server that responds.
 func (b *Backends) anyLDAPBackend() *backend.Backend {
-	for _, s := range b.active() {
-		if s.Name == auth.FromLDAP {
-			return s
-		}
+	if s := b.activeNamed(auth.FromLDAP); s != nil {
+		return s
 	}
 	return cmp.Or(b.dashboardBackend(), b.clients.binds.NewBackend(auth.FromLDAP, &b.cfg().Auth.Sources))
 }

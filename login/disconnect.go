@@ -11,16 +11,12 @@ import (
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/internal/wakeup"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 )
 
 // PolicyChanged schedules an access check of all connections after users, bans or CRLs changed. It does not block.
-func (a *Authenticator) PolicyChanged() {
-	select {
-	case a.sweepNeeded <- struct{}{}:
-	default: // a sweep is already pending
-	}
-}
+func (a *Authenticator) PolicyChanged() { wakeup.Signal(a.sweepNeeded) }
 
 // TrustedCAsChanged schedules an access check that also verifies each certificate against the trusted CAs.
 func (a *Authenticator) TrustedCAsChanged() {

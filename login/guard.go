@@ -17,6 +17,7 @@ import (
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/backoff"
+	"github.com/mqcluster/mqcluster/internal/metricset"
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 )
@@ -45,11 +46,10 @@ type tableRequest struct {
 }
 
 func (a *Authenticator) openAbuseGuard(registry *problems.Registry) error {
+	set := metricset.New(a.reg, "mqcluster_node_")
 	g := &abuseGuard{
 		a: a, problems: registry, pendingBans: map[string]bool{}, bannedConns: auth.NewTally[netip.Addr](maxBannedConnRate, time.Second),
-		bans: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "mqcluster_node_automatic_bans_total", Help: "Automatic bans created by this node, by kind.",
-		}, []string{"kind"}),
+		bans: set.CounterVec("automatic_bans_total", "Automatic bans created by this node, by kind.", "kind"),
 	}
 	a.guard = g
 	g.throttle = auth.NewThrottle(auth.ThrottleConfig{Share: func(n auth.Note) { g.sync.queueForPeers(n) }})
@@ -75,9 +75,8 @@ func (a *Authenticator) openAbuseGuard(registry *problems.Registry) error {
 	for _, kind := range []string{auth.BanAddress, auth.BanClient} {
 		g.bans.WithLabelValues(kind)
 	}
-	return errors.Join(a.reg.Register(g.bans), a.reg.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "mqcluster_node_bans", Help: "Active bans.",
-	}, func() float64 { return float64(a.store.Bans().Len()) })))
+	set.GaugeFunc("bans", "Active bans.", func() float64 { return float64(a.store.Bans().Len()) })
+	return set.Err()
 }
 
 // configure applies new abuse limits. If they differ from the current ones, all counts are reset.

@@ -9,6 +9,7 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/metricset"
 )
 
 // maxQueuedPerWorker is how many logins may wait for each password hashing worker: about ten seconds of work.
@@ -17,17 +18,16 @@ const maxQueuedPerWorker = 300
 func (a *Authenticator) registerCheckMetrics() error {
 	hashed := func() float64 { return float64(a.HashedChecks()) }
 	remembered := func() float64 { _, n := a.verifier.Checks(); return float64(n) }
+	set := metricset.New(a.reg, "")
 	for how, count := range map[string]func() float64{"hashed": hashed, "remembered": remembered} {
-		if err := a.reg.Register(prometheus.NewCounterFunc(prometheus.CounterOpts{
+		set.Add(prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "mqcluster_node_password_checks_total",
 			Help: "Client password checks, by method: hashed, or remembered (cached from an earlier check on any node). " +
 				"Correct generated passwords need neither.",
 			ConstLabels: prometheus.Labels{"how": how},
-		}, count)); err != nil {
-			return err
-		}
+		}, count))
 	}
-	return nil
+	return set.Err()
 }
 
 // HashedChecks returns how many client passwords this node has checked by hashing, not from the cache.
