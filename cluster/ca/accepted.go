@@ -44,20 +44,14 @@ func (a *Authority) refusesOwnCerts(rec TrustConfig) (refuses bool) {
 		if acceptsOwnCerts(l, rec) {
 			return false
 		}
-		refuses = refuses || asksForCerts(l)
+		refuses = refuses || l.AsksForCertificate()
 	}
 	return refuses
 }
 
-func takesNameFromCert(l config.Listener) bool {
-	return l.Identity == config.IdentityCN || l.Identity == config.IdentitySAN
-}
-
-func asksForCerts(l config.Listener) bool { return l.TLS.RequireClientCert || takesNameFromCert(l) }
-
 // acceptsOwnCerts reports whether a listener asks for client certificates, and trusts those that the cluster issues now.
 func acceptsOwnCerts(l config.Listener, rec TrustConfig) bool {
-	if !asksForCerts(l) {
+	if !l.AsksForCertificate() {
 		return false
 	}
 	trusted, err := mtls.ReadCertificates(l.TLS.ClientCAFile) // After an error it has no such file, or an alarm of its own.

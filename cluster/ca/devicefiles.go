@@ -36,7 +36,7 @@ func (a *Authority) handleListeners(context.Context, cluster.None) (all []listen
 			cas, found := open.ServerCAs()
 			all = append(all, listenerTrust{
 				Name: l.Name, Tenant: l.Tenant, ServerCAs: mtls.MarshalCertificates(cas...), UnknownCA: !found,
-				Asks: asksForCerts(l), Accepts: acceptsOwnCerts(l, a.TrustConfig()), Identifies: takesNameFromCert(l),
+				Asks: l.AsksForCertificate(), Accepts: acceptsOwnCerts(l, a.TrustConfig()), Identifies: l.HasIdentity(),
 			})
 		}
 	}

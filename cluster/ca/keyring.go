@@ -56,8 +56,8 @@ func (k *Keyring) slots() []string { return []string{k.dir.CA(), k.dir.NextCA()}
 func (k *Keyring) pins() []string {
 	var out []string
 	for _, slot := range k.slots() {
-		if pin, ok := k.slotPin(slot); ok {
-			out = append(out, pin)
+		if have, ok := k.readSlot(slot); ok {
+			out = append(out, have.pin)
 		}
 	}
 	return out
@@ -117,18 +117,13 @@ func isSameFile(was, is fs.FileInfo) bool {
 	return os.SameFile(was, is) && was.ModTime().Equal(is.ModTime()) && was.Size() == is.Size()
 }
 
-func (k *Keyring) slotPin(slot string) (string, bool) {
-	s, ok := k.readSlot(slot)
-	return s.pin, ok
-}
-
 // Get returns the CA with this pin (public key hash), or the first CA if pin is empty. It returns errNoKey if
 // this node lacks the key. The first call for an encrypted key takes a fraction of a second.
 func (k *Keyring) Get(pin string) (*mtls.CA, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, slot := range k.slots() {
-		if have, ok := k.slotPin(slot); ok && (pin == "" || have == pin) {
+		if have, ok := k.readSlot(slot); ok && (pin == "" || have.pin == pin) {
 			return k.openSlot(slot)
 		}
 	}
@@ -163,7 +158,7 @@ func (k *Keyring) Save(ca *mtls.CA) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	slot := k.dir.CA()
-	if pin, ok := k.slotPin(slot); ok && pin != ca.Pin() {
+	if have, ok := k.readSlot(slot); ok && have.pin != ca.Pin() {
 		slot = k.dir.NextCA()
 	}
 	pass, err := k.passphrase()
@@ -226,8 +221,8 @@ func (k *Keyring) removeAllExcept(pins []string) error {
 	}
 	changed := false
 	for _, slot := range k.slots() {
-		pin, ok := k.slotPin(slot)
-		if !ok || slices.Contains(pins, pin) || time.Since(k.pending[pin]) < pendingKeyTimeout {
+		have, ok := k.readSlot(slot)
+		if !ok || slices.Contains(pins, have.pin) || time.Since(k.pending[have.pin]) < pendingKeyTimeout {
 			continue
 		}
 		delete(k.opened, slot)

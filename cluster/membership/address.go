@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/cluster"
-	"github.com/mqcluster/mqcluster/cluster/consensus"
 	"github.com/mqcluster/mqcluster/cluster/mesh"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
@@ -184,7 +183,7 @@ func (g *Manager) updateAddress(ctx context.Context, r nodeAddress) (cluster.Non
 	g.votersMu.Lock()
 	defer g.votersMu.Unlock()
 	m := g.cluster.Member(r.Node)
-	known := slices.ContainsFunc(g.consensus.Servers(), func(s consensus.Server) bool { return s.Node == r.Node && s.Store == r.Store })
+	known := memberKey{r.Node, r.Store}.isIn(g.consensus.Servers())
 	if m == nil || m.Store != r.Store || !known {
 		return cluster.None{}, cluster.NotMemberError(r.Node)
 	}
