@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mqcluster/mqcluster/internal/backoff"
+	"github.com/mqcluster/mqcluster/internal/wakeup"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
@@ -31,7 +33,7 @@ type qos0Progress struct {
 // markWritten records that all that was read from the local side has been written to the remote broker.
 func (z *qos0Progress) markWritten() {
 	if z.written.Swap(uint64(z.read)) != uint64(z.read) {
-		trySend(z.moved, struct{}{})
+		wakeup.Signal(z.moved)
 	}
 }
 
@@ -121,10 +123,7 @@ func (r *Relay) confirmQoS0Loop(ctx context.Context) error {
 			if r.progress.upTo.Store(max(written, r.progress.upTo.Load())); due == nil {
 				due = time.After(saveInterval)
 			}
-			select {
-			case <-ctx.Done():
-			case <-time.After(watchInterval): // This limits a stream of messages to one ping per interval.
-			}
+			backoff.Sleep(ctx, watchInterval) // This limits a stream of messages to one ping per interval.
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/internal/wakeup"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
@@ -22,7 +23,7 @@ func (m *Migration) StartRetainedCheck() error {
 	r, err := m.currentRelay()
 	if err == nil {
 		r.mig.check.Store(&api.Retained{Checking: true})
-		trySend(r.mig.checkDue, struct{}{})
+		wakeup.Signal(r.mig.checkDue)
 	}
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/iolock"
+	"github.com/mqcluster/mqcluster/internal/wakeup"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
@@ -87,7 +88,7 @@ func (r *Relay) rejectOrHold(ctx context.Context, m Rejection, kind byte, id uin
 	d.held = append(d.held, heldMessage{m, codec.AppendAck(nil, codec.Version5, kind, id, 0)})
 	d.length++
 	r.remote.inflight.setHeld(min(len(d.held), maxHeld))
-	trySend(d.changed, struct{}{})
+	wakeup.Signal(d.changed)
 	return true, nil
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/wakeup"
 	"github.com/mqcluster/mqcluster/mqtt/client"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
@@ -258,7 +259,7 @@ func (r *Relay) pingAndWait(ctx context.Context) error {
 	if err != nil {
 		return r.remote.wrapIOError(err)
 	}
-	defer trySend(r.ponged, struct{}{}) // This call may have taken the signal that another waits for.
+	defer wakeup.Signal(r.ponged) // This call may have taken the signal that another waits for.
 	for late := time.After(responseTimeout); r.pongs.Load() < ticket; {
 		select {
 		case <-ctx.Done():
@@ -292,7 +293,7 @@ func (r *Relay) awaitResponse(ctx context.Context, kind byte, timeout time.Durat
 func (r *Relay) dispatchResponse(frame []byte) {
 	if codec.FrameType(frame) == codec.TypePingresp {
 		r.pongs.Add(1)
-		trySend(r.ponged, struct{}{})
+		wakeup.Signal(r.ponged)
 	} else {
 		trySend(r.responses, frame)
 	}

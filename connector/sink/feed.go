@@ -298,7 +298,7 @@ func (f *Feed) writeBatch(ctx context.Context, first, n int) (again bool, err er
 	case hasEach && len(each) != n:
 		return false, errors.New("the target did not report an outcome for every message in a batch")
 	case hasEach:
-		err = each.targetError()
+		err = each.TargetError()
 	case n > 1 && (unfit || isAmbiguous(err)):
 		f.batchSize = n / 2
 		f.ReportBisection(err)

@@ -82,10 +82,10 @@ var ErrNotTried = errors.New("delivery of the message was not attempted")
 // ErrFiltered is the outcome of a message that the mapping filters out. It counts as delivered.
 var ErrFiltered = errors.New("the message was filtered out")
 
-func (o Outcomes) Error() string { return cmp.Or(o.targetError(), cmp.Or(o...), ErrNotTried).Error() }
+func (o Outcomes) Error() string { return cmp.Or(o.TargetError(), cmp.Or(o...), ErrNotTried).Error() }
 
-// targetError returns the first error that is a failure of the target and not of one message, or nil.
-func (o Outcomes) targetError() error {
+// TargetError returns the first error that is a failure of the target and not of one message, or nil.
+func (o Outcomes) TargetError() error {
 	for _, err := range o {
 		if _, unfit := errors.AsType[*RejectedError](err); err != nil && !unfit && !errors.Is(err, ErrNotTried) && !errors.Is(err, ErrFiltered) {
 			return err

@@ -1,6 +1,7 @@
 package webhook
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,11 +46,7 @@ func DryRun(ctx context.Context, s *spec.Spec, source int64, samples []sink.Mess
 		t.Findings[0] = fault.FoundResponse.New(len(r.requests), strings.Join(r.statuses, ", "))
 	}
 	if each, is := errors.AsType[sink.Outcomes](err); is {
-		for _, outcome := range each {
-			if _, rejected := errors.AsType[*sink.RejectedError](outcome); outcome != nil && !rejected && !errors.Is(outcome, sink.ErrNotTried) {
-				return t, outcome
-			}
-		}
+		err = cmp.Or(each.TargetError(), err)
 	}
 	return t, err
 }
