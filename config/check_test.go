@@ -101,11 +101,8 @@ func TestCheckFilesBesideListeners(t *testing.T) {
 
 func TestAdvertiseAddress(t *testing.T) {
 	bound := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 7}
-	for want, advertise := range map[string]string{"127.0.0.1:7": "", "a.example:9": "a.example:9", "b.example:7": "b.example:0"} {
-		config := Config{Mesh: Mesh{Advertise: advertise}}
-		if got, err := config.AdvertiseAddress(bound); err != nil || got != want {
-			t.Errorf("%s: %s, %v", advertise, got, err)
-		}
+	if got, err := advertiseAddress(bound); err != nil || got != "127.0.0.1:7" {
+		t.Errorf("got %s, %v", got, err)
 	}
 }
 

@@ -22,22 +22,12 @@ func (c *Config) CheckMesh() error {
 	return nil
 }
 
-// AdvertiseAddress returns the address at which other nodes reach the mesh port that listens at bound. That
-// is mesh.advertise if set, or else bound, with the default route's source address instead of a wildcard.
-func (c *Config) AdvertiseAddress(bound net.Addr) (string, error) {
+// advertiseAddress returns the address at which other nodes reach the mesh port that listens at bound. That
+// is bound, with the default route's source address instead of a wildcard.
+func advertiseAddress(bound net.Addr) (string, error) {
 	host, port, err := net.SplitHostPort(bound.String())
 	if err != nil {
 		return "", fmt.Errorf("mesh address %s is not host:port: %w", bound, err)
-	}
-	if c.Mesh.Advertise != "" {
-		wantHost, wantPort, err := net.SplitHostPort(c.Mesh.Advertise)
-		if err != nil {
-			return "", fmt.Errorf("mesh.advertise %s is not host:port: %w", c.Mesh.Advertise, err)
-		}
-		if wantPort == "0" {
-			wantPort = port
-		}
-		return net.JoinHostPort(wantHost, wantPort), nil
 	}
 	if ip := net.ParseIP(host); ip != nil && !ip.IsUnspecified() {
 		return net.JoinHostPort(host, port), nil

@@ -118,10 +118,7 @@ func (l *loader) conflictsWithFile(path string) bool {
 	if file.readFile(Input{File: path}) != nil || len(file.problems) > 0 {
 		return true
 	}
-	listeners := file.loaded.Listeners
-	for i := range listeners {
-		listeners[i].setDefaults(i, listeners)
-	}
+	file.loaded.setListenerDefaults()
 	return slices.ContainsFunc(l.loaded.Differences(&file.loaded.Config), func(d Difference) bool {
 		// A flag or a variable would override that file too.
 		return !file.loaded.Derived(d.Name) && (l.loaded.Derived(d.Name) || strings.HasPrefix(l.loaded.Source(d.Name), "file"))
@@ -148,10 +145,7 @@ func (l *Loaded) Unwritten() []string {
 	}
 	file := newLoader()
 	if file.readFile(Input{File: l.File}) == nil {
-		listeners := file.loaded.Listeners
-		for i := range listeners {
-			listeners[i].setDefaults(i, listeners)
-		}
+		file.loaded.setListenerDefaults()
 	}
 	own := &loader{loaded: l}
 	var keys []string
@@ -384,6 +378,10 @@ func (l *loader) deriveDefaults() {
 	if c.Mesh.Advertise == "" {
 		l.deriveAdvertise()
 	}
+	c.setListenerDefaults()
+}
+
+func (c *Config) setListenerDefaults() {
 	for i := range c.Listeners {
 		c.Listeners[i].setDefaults(i, c.Listeners)
 	}
@@ -397,7 +395,7 @@ func (l *loader) deriveAdvertise() {
 	if err != nil || listen.Port == 0 {
 		return
 	}
-	if address, err := c.AdvertiseAddress(listen); err == nil {
+	if address, err := advertiseAddress(listen); err == nil {
 		c.Mesh.Advertise = address
 		l.loaded.sources["mesh.advertise"] = "derived from mesh.listen"
 	}

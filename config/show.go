@@ -2,6 +2,7 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -42,13 +43,7 @@ func (l *Loaded) WriteFile() (path string, err error) {
 	}
 	header := "# Written by mqcluster; all keys: mqcluster config keys\n"
 	_, err = file.WriteString(header + string(text))
-	if err == nil {
-		err = file.Sync()
-	}
-	if closeErr := file.Close(); err == nil {
-		err = closeErr
-	}
-	if err != nil {
+	if err := cmp.Or(err, file.Sync(), file.Close()); err != nil {
 		return "", fmt.Errorf("cannot write the configuration: %w", err)
 	}
 	return path, nil
@@ -61,10 +56,7 @@ func encodeYAML(root *yaml.Node) ([]byte, error) {
 	var out bytes.Buffer
 	encoder := yaml.NewEncoder(&out)
 	encoder.SetIndent(2)
-	if err := encoder.Encode(root); err != nil {
-		return nil, fmt.Errorf("cannot encode the configuration: %w", err)
-	}
-	if err := encoder.Close(); err != nil {
+	if err := cmp.Or(encoder.Encode(root), encoder.Close()); err != nil {
 		return nil, fmt.Errorf("cannot encode the configuration: %w", err)
 	}
 	return out.Bytes(), nil
