@@ -51,7 +51,7 @@ func (o *Overdue) add(d LastHeard) {
 type FleetCount struct {
 	Roles     []Overdue `json:"roles,omitempty"`
 	Histories []Overdue `json:"histories,omitempty"`
-	// Complete is set by a leader that reports the following fields too.
+	// Complete is always set. A node of 0.6.0 needs it to trust the following fields.
 	Complete   bool           `json:"complete,omitempty"`
 	Certs      Overdue        `json:"certs,omitzero"` // the times are those of the expiries, negated so that the earliest is first
 	FullQueues Overdue        `json:"full_queues,omitzero"`
@@ -160,16 +160,16 @@ func (c *fleetCounter) countTopics(ctx context.Context) error {
 
 // fleetAlarms returns the alarms of the leader's count. While it does not report one, they are those that are recorded.
 func fleetAlarms(f Inputs, now time.Time) (all []api.Alarm) {
-	for _, rec := range f.Records {
-		isNewer := slices.Contains([]string{clientCertificates, queueNearLimit, shareStalled, clientsGone, consumerGone}, rec.Kind)
-		if rec.Ended == 0 && (f.Fleet == nil && isFleetKind(rec.Kind) || isNewer && (f.Fleet == nil || !f.Fleet.Complete)) {
-			all = append(all, FromRecord(rec))
-		}
-	}
 	if f.Fleet == nil {
+		otherKinds := []string{clientCertificates, queueNearLimit, shareStalled, clientsGone, consumerGone}
+		for _, rec := range f.Records {
+			if rec.Ended == 0 && (isFleetKind(rec.Kind) || slices.Contains(otherKinds, rec.Kind)) {
+				all = append(all, FromRecord(rec))
+			}
+		}
 		return all
 	}
-	all = slices.Concat(all, clientLossAlarms(f.Fleet.Gone), clientCertAlarms(f, now), fullQueueAlarms(f, f.Fleet.FullQueues),
+	all = slices.Concat(clientLossAlarms(f.Fleet.Gone), clientCertAlarms(f, now), fullQueueAlarms(f, f.Fleet.FullQueues),
 		goneConsumerAlarms(f, f.Fleet.Consumers), stalledGroupAlarms(f, now))
 	for _, o := range f.Fleet.Roles {
 		all = append(all, offlineAlarm(&o, f.Policy))
