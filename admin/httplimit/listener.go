@@ -16,6 +16,7 @@ import (
 	"github.com/pires/go-proxyproto"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/mqcluster/mqcluster/internal/metricset"
 	"github.com/mqcluster/mqcluster/internal/problems"
 )
 
@@ -264,48 +265,33 @@ const (
 	Scrape    = "scrape"    // a metrics request waited too long
 )
 
-// Metrics counts refusals, and connections closed because the client stopped reading. It may be nil.
+// Metrics counts refusals, and connections closed because the client stopped reading.
 type Metrics struct {
 	Refused, Stalled *prometheus.CounterVec
 }
 
-// newMetrics creates and registers the counters. It returns nil if r is nil.
+// newMetrics creates the counters, and registers them unless r is nil.
 func newMetrics(r prometheus.Registerer) (*Metrics, error) {
-	if r == nil {
-		return nil, nil
-	}
+	set := metricset.New(r, "mqcluster_admin_")
 	m := &Metrics{
-		Refused: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "mqcluster_admin_refused_total",
-			Help: "Connections and requests that the API and the health port rejected for lack of capacity, by reason: address (one " +
-				"address holds half of all connections), header (too many large headers), principal (one caller holds half of all " +
-				"requests), requests (all request slots are in use), scrape (too many metrics scrapes).",
-		}, []string{"reason"}),
-		Stalled: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "mqcluster_admin_cut_total",
-			Help: "Connections closed because the client did not read the response, by server: api, health or socket.",
-		}, []string{"server"}),
+		Refused: set.CounterVec("refused_total",
+			"Connections and requests that the API and the health port rejected for lack of capacity, by reason: address (one "+
+				"address holds half of all connections), header (too many large headers), principal (one caller holds half of all "+
+				"requests), requests (all request slots are in use), scrape (too many metrics scrapes).", "reason"),
+		Stalled: set.CounterVec("cut_total",
+			"Connections closed because the client did not read the response, by server: api, health or socket.", "server"),
 	}
 	for _, reason := range []string{Address, Header, Principal, Requests, Scrape} {
 		m.Refused.WithLabelValues(reason)
 	}
-	for _, c := range []prometheus.Collector{m.Refused, m.Stalled} {
-		if err := r.Register(c); err != nil {
-			return nil, err
-		}
-	}
-	return m, nil
+	return m, set.Err()
 }
 
 // CountRefusal counts a connection or request that was refused for lack of capacity.
 func (m *Metrics) CountRefusal(reason string) {
-	if m != nil {
-		m.Refused.WithLabelValues(reason).Inc()
-	}
+	m.Refused.WithLabelValues(reason).Inc()
 }
 
 func (m *Metrics) countStall(server string) {
-	if m != nil {
-		m.Stalled.WithLabelValues(server).Inc()
-	}
+	m.Stalled.WithLabelValues(server).Inc()
 }

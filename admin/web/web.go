@@ -33,8 +33,7 @@ type asset struct {
 // Handler serves the dashboard's files. They contain no secrets, so it needs no authentication.
 func Handler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		name := strings.TrimPrefix(path.Clean(r.URL.Path), "/")
-		name = cmp.Or(name, "index.html")
+		name := cmp.Or(strings.TrimPrefix(path.Clean(r.URL.Path), "/"), "index.html")
 		a := loadAssets()[name]
 		h := w.Header()
 		h.Set("Content-Security-Policy", contentSecurityPolicy)
