@@ -54,10 +54,8 @@ func (op *Operator) Balance(ctx context.Context) ([]api.Share, error) {
 		}
 		wg.Wait()
 	}
-	for i, m := range members {
-		out[i].Node, out[i].Witness = m.Node, m.Witness
-	}
-	each(func(_ int, s *api.Share) {
+	each(func(i int, s *api.Share) {
+		s.Node, s.Witness = members[i].Node, members[i].Witness
 		st, err := op.fetchStatus(ctx, s.Node)
 		s.Clients, s.Out = st.Clients, err != nil || !st.Ready || s.Witness
 	})

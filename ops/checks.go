@@ -3,7 +3,6 @@ package ops
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -26,7 +25,7 @@ import (
 // Checkup reports this node's file descriptors, history files, clock offsets, listener certificates and
 // password hashing time, and the advice for the cluster.
 func (op *Operator) Checkup(ctx context.Context) (api.Checkup, error) {
-	out := api.Checkup{Now: time.Now(), Clocks: []api.PeerClock{}, Listeners: []api.ListenerCheckup{}}
+	out := api.Checkup{Now: time.Now(), Listeners: []api.ListenerCheckup{}}
 	var limit unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) == nil {
 		out.FilesLimit = limit.Cur
@@ -114,8 +113,6 @@ func (op *Operator) measureClockOffsets(ctx context.Context) []api.PeerClock {
 	return out
 }
 
-var errNoClock = errors.New("the node's version does not report its clock")
-
 // measureClockOffset measures how far a peer's wall clock is ahead of ours, to within half a round trip.
 func (op *Operator) measureClockOffset(ctx context.Context, peer string) api.PeerClock {
 	c := api.PeerClock{Node: peer}
@@ -125,9 +122,6 @@ func (op *Operator) measureClockOffset(ctx context.Context, peer string) api.Pee
 	var s nodeStatus
 	if err == nil {
 		s, err = op.fetchStatus(ctx, peer)
-	}
-	if err == nil && s.Now == 0 {
-		err = errNoClock
 	}
 	if err != nil {
 		c.Error = err.Error()

@@ -52,7 +52,7 @@ func (op *Operator) queryMember(ctx context.Context, m *logpb.Member, role strin
 	if err != nil {
 		return out, nodeStatus{}
 	}
-	if s.Now != 0 && m.Node != op.Cluster.Node() {
+	if m.Node != op.Cluster.Node() {
 		// The measurement can be off by half the round trip, so only the offset beyond that counts.
 		half := time.Since(start) / 2
 		ahead := time.UnixMicro(s.Now).Sub(start.Add(half))
@@ -61,6 +61,7 @@ func (op *Operator) queryMember(ctx context.Context, m *logpb.Member, role strin
 	out.Up, out.Applied, out.Clients, out.Version, out.Lease = true, s.Applied, s.Clients, s.Version, s.Lease
 	out.Disk, out.Closed, out.LostEntries, out.Excluded = s.Disk, s.Closed, s.SelfCheck.LostEntries, s.Excluded
 	out.Ready, out.Draining, out.Late, out.ReturnsIn = s.Ready, s.Draining, s.Late, s.ReturnsIn
+	out.SlowSync = s.SlowSync
 	return out, s
 }
 

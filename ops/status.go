@@ -157,9 +157,6 @@ func (op *Operator) queryMembers(ctx context.Context) (api.Status, []nodeStatus)
 		wg.Go(func() { out.Members[i], reports[i] = op.queryMember(ctx, m, roles[m.Node]) })
 	}
 	wg.Wait()
-	for i := range reports {
-		out.Members[i].SlowSync = reports[i].SlowSync
-	}
 	markLeaderFindings(out.Members, reports)
 	out.Quorum = alarm.Judge(&out).Quorum == api.QuorumOK
 	markBrokenLinks(&out, reports)

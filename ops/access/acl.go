@@ -53,12 +53,10 @@ const maxEvaluatedRules = 50_000_000
 
 // TestAcl checks test cases against the ACLs. One test runs at a time, on half of a core, until ctx ends.
 func (s *Service) TestAcl(ctx context.Context, t api.AclTest) ([]api.AclCaseResult, error) {
-	select {
-	case s.aclTestSlot <- struct{}{}:
-		defer func() { <-s.aclTestSlot }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	if err := s.aclTestSlot.Acquire(ctx, 1); err != nil {
+		return nil, err
 	}
+	defer s.aclTestSlot.Release(1)
 	for i := range t.Cases {
 		s.translateQueue(&t.Cases[i].AclQuestion)
 	}
@@ -288,12 +286,10 @@ func (s *Service) EditAcl(ctx context.Context, e api.AclEdit) (api.Change, error
 
 // PreviewAcl is a dry run of EditAcl: it reports which devices, connected or not, would lose access.
 func (s *Service) PreviewAcl(ctx context.Context, e api.AclEdit) (api.AclPreview, error) {
-	select {
-	case s.aclTestSlot <- struct{}{}:
-		defer func() { <-s.aclTestSlot }()
-	case <-ctx.Done():
-		return api.AclPreview{}, ctx.Err()
+	if err := s.aclTestSlot.Acquire(ctx, 1); err != nil {
+		return api.AclPreview{}, err
 	}
+	defer s.aclTestSlot.Release(1)
 	object := ACLKind.Object(e.Subject)
 	now := s.Store.ObjectsFor(object)
 	a, err := checkACLEdit(e, now.ACLs[e.Subject].GetRules())

@@ -52,7 +52,7 @@ var ACLKind = &resource.Kind[[]auth.Rule]{
 	NotFound: fault.ACLNotFound,
 	Automatic: func(now fsm.Objects, subject string) bool {
 		acl, _ := now.Policy.ACL(subject)
-		return isDefaultACL(acl)
+		return IsDefaultACL(acl)
 	},
 	Review: reviewACL,
 	// CheckAll warns of changes that are valid, but likely to leave a deny rule without effect.
@@ -93,7 +93,7 @@ func adjustACLSchema(t reflect.Type, s manifest.Object) manifest.Object {
 func reviewACL(p *resource.Plan, c *resource.Change, next *[]auth.Rule) error {
 	was, _ := p.Now.Policy.ACL(c.Name)
 	acl := auth.ACL{Subject: c.Name, Rules: *cmp.Or(next, new([]auth.Rule))}
-	c.Details, c.Removes, c.Preset = ruleDifferences(was.Rules, acl.Rules), len(acl.Rules) == 0, isDefaultACL(was)
+	c.Details, c.Removes, c.Preset = ruleDifferences(was.Rules, acl.Rules), len(acl.Rules) == 0, IsDefaultACL(was)
 	if len(c.Items) > 0 && len(p.Warnings) < MaxACLWarnings {
 		for _, warning := range ACLWarnings(acl) {
 			p.Warn(c.Line, fault.AtKey.New(c.Name, warning))
@@ -102,8 +102,8 @@ func reviewACL(p *resource.Plan, c *resource.Change, next *[]auth.Rule) error {
 	return nil
 }
 
-// isDefaultACL reports whether a is the ACL for all clients that a new cluster or a new tenant starts with.
-func isDefaultACL(a auth.ACL) bool {
+// IsDefaultACL reports whether a is the ACL for all clients that a new cluster or a new tenant starts with.
+func IsDefaultACL(a auth.ACL) bool {
 	if tenant, subject := tenancy.SplitSubject(a.Subject); tenant != "" {
 		return subject == auth.Everyone && slices.Equal(a.Rules, fsm.DefaultTenantRules())
 	}
@@ -185,7 +185,7 @@ func lostDenyRuleWarnings(p *resource.Plan, rules map[string][]auth.Rule, used m
 	for _, subject := range subjects {
 		// Clients that log in without a stored user can have any name and any role.
 		was, _ := p.Now.Policy.ACL(subject)
-		if !used[subject] && !p.ExternalLogins || isDefaultACL(was) || slices.Equal(was.Rules, rules[subject]) {
+		if !used[subject] && !p.ExternalLogins || IsDefaultACL(was) || slices.Equal(was.Rules, rules[subject]) {
 			continue
 		}
 		stays := map[auth.Rule]bool{}

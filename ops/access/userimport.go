@@ -12,6 +12,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/moment"
 	"github.com/mqcluster/mqcluster/ops/change"
 )
 
@@ -191,11 +192,7 @@ func PlanUser(r api.UserImport, e api.UserEntry, u auth.User, known bool) (*logp
 	if roles != nil && !slices.Equal(*roles, u.Roles) {
 		put.Roles, put.SetRoles, differs = *roles, true, append(differs, "roles")
 	}
-	var expires int64
-	if !u.Expires.IsZero() {
-		expires = u.Expires.UnixMilli()
-	}
-	if at, _ := parseExpiry(e.Expires); at != nil && *at != expires {
+	if at, _ := parseExpiry(e.Expires); at != nil && *at != moment.ToMillis(u.Expires) {
 		put.ExpiresAt, differs = at, append(differs, "expiry")
 	}
 	if e.Description != "" && e.Description != u.Description {

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/auth/sheet"
@@ -68,12 +70,12 @@ type Service struct {
 	ExternalLogins func() bool
 
 	lossesRPC   *cluster.RPC[[]byte, NodeLosses]
-	aclTestSlot chan struct{} // held while rules are tested, so that one test runs at a time
+	aclTestSlot *semaphore.Weighted // held while rules are tested, so that one test runs at a time
 }
 
 // Register adds the operations to o and serves their RPCs.
 func (s *Service) Register(o *api.Operations) {
-	s.aclTestSlot = make(chan struct{}, 1)
+	s.aclTestSlot = semaphore.NewWeighted(1)
 	s.lossesRPC = cluster.Serve(s.Cluster, "/v1/losses", s.previewLocalLosses).WithSlowTimeout()
 	o.AddUser, o.SetUser, o.RemoveUser = s.AddUser, s.SetUser, s.RemoveUser
 	o.FindUsers, o.ShowUser = s.FindUsers, s.ShowUser
@@ -231,9 +233,7 @@ func (s *Service) policyOfUser(ctx context.Context, name string) *auth.Policy {
 
 // RemoveUser removes a user and revokes its certificates.
 func (s *Service) RemoveUser(ctx context.Context, name string) (api.Change, error) {
-	item := UserKind.Remove(name)
-	item.GetUserRemove().RevokeCerts = true
-	change, err := UserKind.Update(ctx, s.Changes, resource.Request{Name: name, Overwrite: true}, item)
+	change, err := UserKind.Update(ctx, s.Changes, resource.Request{Name: name, Overwrite: true}, UserKind.Remove(name))
 	if fault.KindOf(err) == fault.NotFound {
 		return change, cmp.Or(s.revokeLostUserCerts(ctx, name), err)
 	}

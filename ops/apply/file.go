@@ -17,6 +17,7 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/metricset"
 	"github.com/mqcluster/mqcluster/internal/textfile"
 	"github.com/mqcluster/mqcluster/ops/manifest"
 )
@@ -41,12 +42,7 @@ func (w *fileWatch) failureText() string { return *cmp.Or(w.failure.Load(), new(
 func (w *fileWatch) newFailureGauge() prometheus.Collector {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "mqcluster_apply_file_failed", Help: "1 if this node is the leader and cannot apply its apply.file, otherwise 0.",
-	}, func() float64 {
-		if w.failureText() != "" {
-			return 1
-		}
-		return 0
-	})
+	}, func() float64 { return metricset.Bool(w.failureText() != "") })
 }
 
 // FileStatus returns why apply.file cannot be applied, or "", and the version of this node's copy.

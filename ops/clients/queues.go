@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/mqcluster/mqcluster/api"
@@ -128,7 +127,7 @@ func (s *Service) QueuedMessages(ctx context.Context, q api.QueueQuery) (page ap
 		}
 		for _, queued := range some {
 			if len(page.Items) == q.Limit || bytesLeft <= 0 || scan.bytesLeft <= 0 {
-				page.Next = formatPosition(after)
+				page.Next = fsm.Offset{Pos: after}.String()
 				return page, nil
 			}
 			if after = queued.Pos; isExpired(queued) {
@@ -161,8 +160,6 @@ func mergeQueues(view fsm.View, names []string, after session.Pos, limit int) (a
 	return slices.CompactFunc(all, func(a, b fsm.Queued) bool { return a.Pos == b.Pos }), nil
 }
 
-func formatPosition(p session.Pos) string { return fmt.Sprintf("%d.%d", p.Index(), p.Item()) }
-
 func (s *Service) toAPIQueuedMessage(q fsm.Queued) api.QueuedMessage {
 	m := q.Message
 	var granted byte
@@ -170,7 +167,7 @@ func (s *Service) toAPIQueuedMessage(q fsm.Queued) api.QueuedMessage {
 		granted = max(granted, sub.QoS)
 	}
 	return api.QueuedMessage{
-		Position: formatPosition(q.Pos), At: s.Store.Wall(m.Stamp), Topic: m.Topic, QoS: int(min(m.QoS, granted)),
+		Position: fsm.Offset{Pos: q.Pos}.String(), At: s.Store.Wall(m.Stamp), Topic: m.Topic, QoS: int(min(m.QoS, granted)),
 		Publisher: m.Publisher, Expires: s.Store.Wall(m.ExpiresAt),
 		Size: len(m.Payload), Payload: append([]byte{}, m.Payload[:min(len(m.Payload), api.TailPayload)]...),
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
+	"github.com/mqcluster/mqcluster/cluster/ca"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/history"
@@ -343,9 +344,7 @@ func appliedRules(policy *auth.Policy, who auth.Who) (rules []api.AppliedRule, t
 func newestCerts(all []*logpb.Cert) []api.Cert {
 	out := []api.Cert{}
 	for _, c := range slices.Backward(all[max(len(all)-maxListedCerts, 0):]) {
-		out = append(out, api.Cert{
-			Serial: c.Serial, Subject: c.Subject, Kind: c.Kind, Revoked: c.Revoked, NotBefore: time.Unix(c.NotBefore, 0), NotAfter: time.Unix(c.NotAfter, 0),
-		})
+		out = append(out, ca.ToAPICert(c))
 	}
 	return out
 }

@@ -203,8 +203,7 @@ func describeEvent(out api.DeviceEvent, e *logpb.DeviceEvent) string {
 		}
 		return strings.Join(parts, ", ")
 	case api.EventTrimmed:
-		to := session.Pos(e.To)
-		return fmt.Sprintf("%s dropped the queued messages up to position %d.%d", cmp.Or(out.Reason, "a limit"), to.Index(), to.Item())
+		return fmt.Sprintf("%s dropped the queued messages up to position %s", cmp.Or(out.Reason, "a limit"), fsm.Offset{Pos: session.Pos(e.To)})
 	case api.EventPurged:
 		return "an operator discarded the queued messages"
 	case api.EventSessionEnded:

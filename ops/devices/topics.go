@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
@@ -29,7 +31,7 @@ type topicSearch struct {
 	*Service
 	liveRPC *cluster.RPC[string, liveTopics]
 	// slots limits the concurrent searches of stored messages.
-	slots chan struct{}
+	slots *semaphore.Weighted
 }
 
 // liveTopics is what one node's last values have of a client.
@@ -42,7 +44,7 @@ type liveTopics struct {
 
 // serveTopics registers the search's RPC, so it must be called before the mesh is started.
 func (s *Service) serveTopics() *topicSearch {
-	search := &topicSearch{Service: s, slots: make(chan struct{}, 2)}
+	search := &topicSearch{Service: s, slots: semaphore.NewWeighted(2)}
 	search.liveRPC = cluster.Serve(s.Cluster, "/v1/devices/topics", search.handleLiveTopics)
 	return search
 }

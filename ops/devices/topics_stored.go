@@ -23,12 +23,10 @@ const (
 
 // searchStored adds a client's retained and recorded messages to found, and notes in out what it left unread.
 func (s *topicSearch) searchStored(ctx context.Context, client string, found *topicSet, out *api.DeviceTopics) error {
-	select {
-	case s.slots <- struct{}{}:
-		defer func() { <-s.slots }()
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := s.slots.Acquire(ctx, 1); err != nil {
+		return err
 	}
+	defer s.slots.Release(1)
 	row, known, err := s.findRow(client)
 	if err != nil || client == "" {
 		return err

@@ -219,8 +219,7 @@ func (s *Service) newBirthFinder(ctx context.Context, topic string) (*birthFinde
 
 // lastBefore returns the last known birth before m, or nil.
 func (b *birthFinder) lastBefore(m *message) (last *birth, err error) {
-	pos := m.Pos
-	pos = cmp.Or(pos, math.MaxInt64)
+	pos := cmp.Or(m.Pos, math.MaxInt64)
 	if pos > b.storedFor || b.stored != nil && b.stored.Pos >= pos {
 		if b.stored, err = b.lookUp(pos); err != nil {
 			return nil, err

@@ -13,6 +13,7 @@ import (
 
 	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/hashicorp/golang-lru/v2/simplelru"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/broker"
@@ -79,13 +80,13 @@ type Service struct {
 
 	scanCache simplelru.LRUCache[scanKey, *scan]
 	// These semaphores limit the concurrent scans, series requests and watches.
-	scanSlots, seriesSlots, watchSlots chan struct{}
+	scanSlots, seriesSlots, watchSlots *semaphore.Weighted
 	expected                           expectations
 }
 
 // Serve returns a Service and registers its RPCs. It must be called before the mesh is started.
 func Serve(d Deps) *Service {
-	s := &Service{deps: d, scanSlots: make(chan struct{}, 2), seriesSlots: make(chan struct{}, 1), watchSlots: make(chan struct{}, maxWatchers)}
+	s := &Service{deps: d, scanSlots: semaphore.NewWeighted(2), seriesSlots: semaphore.NewWeighted(1), watchSlots: semaphore.NewWeighted(maxWatchers)}
 	s.scanCache, _ = lru.New[scanKey, *scan](maxCachedScans) // it fails only for a size below 1
 	s.treeRPC = cluster.Serve(d.Cluster, "/v1/explore/tree", s.liveTree)
 	s.latestRPC = cluster.Serve(d.Cluster, "/v1/explore/latest", s.localLiveMessages)
@@ -143,16 +144,6 @@ func callNodes[In, Out any](ctx context.Context, nodes []string, rpc *cluster.RP
 	}
 	slices.Sort(failed)
 	return responses, failed
-}
-
-// acquireSlot waits for a slot of a semaphore. The caller releases it by receiving from slots.
-func acquireSlot(ctx context.Context, slots chan<- struct{}) error {
-	select {
-	case slots <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 func checkTopic(topic string) error {

@@ -29,10 +29,10 @@ func (s *Service) TopicSeries(ctx context.Context, r api.SeriesQuery) (out api.S
 	if err != nil {
 		return out, err
 	}
-	if err := acquireSlot(ctx, s.seriesSlots); err != nil {
+	if err := s.seriesSlots.Acquire(ctx, 1); err != nil {
 		return out, err
 	}
-	defer func() { <-s.seriesSlots }()
+	defer s.seriesSlots.Release(1)
 	valueOf, err := s.fieldReader(ctx, r.Topic, r.Field)
 	if err != nil {
 		return out, err

@@ -51,10 +51,10 @@ func (s *Service) scanStored(ctx context.Context, key scanKey, cleared uint64) (
 	if old, ok := s.scanCache.Get(key); ok && old.isFresh(time.Now(), cleared) {
 		return old, nil
 	}
-	if err := acquireSlot(ctx, s.scanSlots); err != nil {
+	if err := s.scanSlots.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
-	defer func() { <-s.scanSlots }()
+	defer s.scanSlots.Release(1)
 	out, l := &scan{began: time.Now(), cleared: cleared}, newPageBuilder(key.treeQuery)
 	err := s.listRetained(ctx, l)
 	if err == nil && key.history {

@@ -40,12 +40,10 @@ func (s *Service) WatchTopic(ctx context.Context, q api.WatchTopicQuery, yield f
 	if err := checkTopic(q.Topic); err != nil {
 		return err
 	}
-	select {
-	case s.watchSlots <- struct{}{}:
-		defer func() { <-s.watchSlots }()
-	default:
+	if !s.watchSlots.TryAcquire(1) {
 		return fault.Errorf(fault.TooMany, "this node is already watching %d topics: close a topic in another tab, or use another node", maxWatchers)
 	}
+	defer s.watchSlots.Release(1)
 	w, filter := &watcher{Service: s, topic: q.Topic}, q.Topic
 	if birthTopic, device, ok := sparkplug.DeviceTopics(q.Topic); ok {
 		w.birthTopic, filter = birthTopic, device // one trace keeps births and data in order

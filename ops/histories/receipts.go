@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
@@ -27,7 +28,7 @@ import (
 // receiptReader runs queries for delivery receipts, a few at a time, because each can read for seconds.
 type receiptReader struct {
 	service *receipts.Service
-	slots   chan struct{}
+	slots   *semaphore.Weighted
 	answers *prometheus.CounterVec
 }
 
@@ -35,7 +36,7 @@ const maxReceiptQueries = 2
 
 func (s *Service) initReceipts() error {
 	s.receipts = receiptReader{
-		service: receipts.New(s.Store, s.History), slots: make(chan struct{}, maxReceiptQueries),
+		service: receipts.New(s.Store, s.History), slots: semaphore.NewWeighted(maxReceiptQueries),
 		answers: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "mqcluster_receipts_answers_total", Help: "Receipts that this node has worked out for queries, by answer.",
 		}, []string{"answer"}),
@@ -295,12 +296,10 @@ func checkMessageReceipts(q api.MessageReceiptsQuery) (session.Pos, error) {
 
 // beginReceiptQuery waits for a turn, and then for the latest receipts. Unless it fails, the caller must call done.
 func (s *Service) beginReceiptQuery(ctx context.Context) (done func(), err error) {
-	select {
-	case s.receipts.slots <- struct{}{}:
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	if err := s.receipts.slots.Acquire(ctx, 1); err != nil {
+		return nil, err
 	}
-	done = func() { <-s.receipts.slots }
+	done = func() { s.receipts.slots.Release(1) }
 	if err := s.awaitReceipts(ctx); err != nil {
 		done()
 		return nil, err

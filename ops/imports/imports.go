@@ -13,13 +13,11 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/bootstrap"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/session"
-	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 	"github.com/mqcluster/mqcluster/ops/access"
 	"github.com/mqcluster/mqcluster/ops/change"
 	"github.com/mqcluster/mqcluster/ops/messages"
@@ -237,11 +235,11 @@ func (i *importer) importACLs(acls []api.Acl) []api.ImportOutcome {
 // isUneditedDefault reports whether a is the ACL for all clients that a new cluster starts with, and versions
 // shows no edit of it. Rules that were changed and changed back count as the operator's choice.
 func isUneditedDefault(a auth.ACL, versions []*logpb.AclVersion) bool {
-	if tenant, subject := tenancy.SplitSubject(a.Subject); tenant != "" { // A tenant's rules have no versions.
-		return subject == auth.Everyone && slices.Equal(a.Rules, fsm.DefaultTenantRules())
-	}
-	if a.Subject != auth.Everyone || !slices.Equal(a.Rules, bootstrap.DefaultRules()) {
+	if !access.IsDefaultACL(a) {
 		return false
+	}
+	if a.Subject != auth.Everyone { // A tenant's rules have no versions.
+		return true
 	}
 	for _, v := range versions {
 		for _, c := range v.Changes {

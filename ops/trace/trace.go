@@ -217,12 +217,13 @@ func (s *Service) Trace(ctx context.Context, r api.TraceRequest, yield func(api.
 
 // pollMember runs a trace on one member and sends its steps to out until ctx ends. It retries after errors.
 func (s *Service) pollMember(ctx context.Context, member string, call rpcRequest, out chan<- []api.TraceStep) {
-	report := func(why string) {
+	send := func(steps ...api.TraceStep) {
 		select {
-		case out <- []api.TraceStep{{At: time.Now(), Node: member, Step: "note", Why: why}}:
+		case out <- steps:
 		case <-ctx.Done():
 		}
 	}
+	report := func(why string) { send(api.TraceStep{At: time.Now(), Node: member, Step: "note", Why: why}) }
 	begun, reported := false, false
 	for ctx.Err() == nil {
 		var err error
@@ -245,10 +246,7 @@ func (s *Service) pollMember(ctx context.Context, member string, call rpcRequest
 			continue
 		}
 		if len(got) > 0 {
-			select {
-			case out <- got:
-			case <-ctx.Done():
-			}
+			send(got...)
 		}
 	}
 	if begun {

@@ -216,13 +216,12 @@ func (svc *Service) handlePoll(ctx context.Context, r request) (jobResult, error
 	if err != nil {
 		return jobResult{}, err
 	}
-	wait := time.After(pollTimeout)
 	select {
 	case <-j.readyChan():
 		j.mu.Lock()
 		defer j.mu.Unlock()
 		return j.result, nil
-	case <-wait:
+	case <-time.After(pollTimeout):
 		return jobResult{}, nil
 	case <-svc.ctx.Done():
 		return jobResult{}, errNoVerification
