@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -110,17 +111,13 @@ func (n *NullBroker) removeConn(c *nullConn) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	delete(n.conns, c)
-	n.updateRoutes(func(f nullSub) bool { return f.conn != c })
+	n.updateRoutes(c)
 }
 
-// updateRoutes drops the subscriptions that keep rejects and adds new ones. The caller holds mu.
-func (n *NullBroker) updateRoutes(keep func(nullSub) bool, add ...nullSub) {
-	old, next := n.routes.Load(), &nullRoutes{}
-	for _, f := range old.subs {
-		if keep(f) {
-			next.subs = append(next.subs, f)
-		}
-	}
+// updateRoutes drops the subscriptions of the connection gone, if it is not nil, and adds new ones. The caller holds mu.
+func (n *NullBroker) updateRoutes(gone *nullConn, add ...nullSub) {
+	old := n.routes.Load()
+	next := &nullRoutes{subs: slices.DeleteFunc(slices.Clone(old.subs), func(f nullSub) bool { return f.conn == gone })}
 	if len(add) == 0 && len(next.subs) == len(old.subs) {
 		return
 	}
@@ -265,7 +262,7 @@ func (c *nullConn) handleSubscribe(body []byte) error {
 		at += n + 1
 	}
 	c.null.mu.Lock()
-	c.null.updateRoutes(func(nullSub) bool { return true }, add...)
+	c.null.updateRoutes(nil, add...)
 	c.null.mu.Unlock()
 	c.replies = appendPacket(c.replies, packetSuback<<4, suback)
 	return nil

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"syscall"
 	"time"
 
@@ -27,11 +28,7 @@ func (e connackError) Error() string {
 // mistake.
 func isRetryable(err error) bool {
 	if code, ok := errors.AsType[connackError](err); ok {
-		switch code {
-		case 3, 0x88, 0x89, 0x97, 0x9f: // unavailable (MQTT 3), unavailable, busy, quota, rate
-			return true
-		}
-		return false
+		return slices.Contains([]connackError{3, 0x88, 0x89, 0x97, 0x9f}, code) // unavailable (MQTT 3), unavailable, busy, quota, rate
 	}
 	var timeout net.Error
 	for _, cause := range []error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE} {

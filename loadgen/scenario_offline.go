@@ -3,6 +3,7 @@ package loadgen
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -90,11 +91,7 @@ func (r *run) readerConns(yield func(*clientConn) bool) {
 	r.mu.Lock()
 	readers := r.readers[:len(r.readers):len(r.readers)]
 	r.mu.Unlock()
-	for _, l := range readers {
-		if !yield(l) {
-			return
-		}
-	}
+	slices.Values(readers)(yield)
 }
 
 // disconnectSubscribers takes all subscribers offline. Their persistent sessions remain on the broker.

@@ -1,6 +1,7 @@
 package loadgen
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"math/rand/v2"
@@ -140,7 +141,7 @@ func newPublishBuffer(c *Config, topic string, publisher uint32) *publishBuffer 
 	one := appendPacket(nil, first, body)
 	head := len(one) - len(body)
 	n := max(1, min(c.Batch, maxBatchBytes/len(one)))
-	f := &publishBuffer{size: len(one), payloadOffset: head + payloadAt, buf: make([]byte, 0, n*len(one))}
+	f := &publishBuffer{size: len(one), payloadOffset: head + payloadAt, buf: bytes.Repeat(one, n)}
 	if c.Random {
 		f.random = randomPool()
 	}
@@ -150,9 +151,6 @@ func newPublishBuffer(c *Config, topic string, publisher uint32) *publishBuffer 
 	if c.Scenario == Retained || c.Topics > 1 {
 		f.topicEnd = head + 2 + len(topic)
 		f.topics = c.Topics
-	}
-	for range n {
-		f.buf = append(f.buf, one...)
 	}
 	return f
 }

@@ -39,9 +39,6 @@ type Results struct {
 // rows[base]. A phase that a failed run did not reach counts as 0.
 func phaseRows(rows []Row, base int) []Row {
 	var out []Row
-	if len(rows) == 0 {
-		return nil
-	}
 	var phases []loadgen.Phase // from the run that got furthest
 	for _, r := range rows {
 		for i := range r.Reports {
