@@ -3,7 +3,6 @@ package access
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -65,8 +64,8 @@ deny subscribe #. The rules are set despite these warnings.`,
 				return cli.Usagef("rule arguments, --file and --clear are mutually exclusive: use only one of them")
 			case file != "":
 				var err error
-				if rules, err = readRules(r.Console, file); err != nil {
-					return err
+				if rules, err = r.ReadLines(file); err != nil {
+					return fmt.Errorf("cannot read the rules: %w", err)
 				}
 			}
 			if len(rules) == 0 && !none {
@@ -86,21 +85,6 @@ deny subscribe #. The rules are set despite these warnings.`,
 	return cmd
 }
 
-// readRules returns the lines of a file that are neither empty nor comments.
-func readRules(a *cli.Console, path string) ([]string, error) {
-	text, err := a.ReadText(path, cli.MaxText)
-	if err != nil {
-		return nil, fmt.Errorf("cannot read the rules: %w", err)
-	}
-	var rules []string
-	for line := range strings.Lines(string(text)) {
-		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {
-			rules = append(rules, line)
-		}
-	}
-	return rules, nil
-}
-
 // fetchACLs returns the rules of a subject, or those of all subjects for the empty one.
 func fetchACLs(ctx context.Context, c *api.Client, subject string) ([]api.Acl, error) {
 	if subject == "" {
@@ -118,7 +102,7 @@ func aclGetCommand(r *cli.Remote) *cobra.Command {
 format that acl set --file reads.`,
 		Example: "  mqcluster acl get\n  mqcluster acl get role:sensors",
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
-			subject := strings.Join(args, "")
+			subject := cli.OptionalArg(args)
 			acls, err := fetchACLs(ctx, c, subject)
 			return r.Show(acls, err, func() {
 				t := r.Table("SUBJECT RULE")
@@ -181,7 +165,7 @@ is "allowed in part".`,
 						fmt.Fprintf(r.Out, "%s: no rule matches\n", verdict)
 					}
 					if answer.Warning != "" {
-						fmt.Fprintln(r.Err, "warning:", cli.Printable(answer.Warning))
+						r.Warn(answer.Warning)
 					}
 				})
 			})

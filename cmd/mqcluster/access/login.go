@@ -30,10 +30,7 @@ password itself is not needed. The exit code is 1 if a method fails or if none a
 the user.`,
 		Example: "  mqcluster login test\n  mqcluster login test anna",
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
-			var q api.LoginTest
-			if len(args) > 0 {
-				q.User = args[0]
-			}
+			q := api.LoginTest{User: cli.OptionalArg(args)}
 			all, err := c.TestLogin(ctx, q)
 			if err == nil && len(all) == 0 {
 				return errors.New("this node accepts only API tokens: configure a method under api.login, then run mqcluster config apply")

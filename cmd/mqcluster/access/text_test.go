@@ -49,7 +49,7 @@ func TestSavedTexts(t *testing.T) {
 		read       func() (any, error)
 	}{
 		{"password", "geheim ä\n", func() (any, error) { return (&cli.PasswordFlags{File: path}).Read(a) }},
-		{"rules", "allow both grün/#\n", func() (any, error) { return readRules(a, path) }},
+		{"rules", "allow both grün/#\n", func() (any, error) { return a.ReadLines(path) }},
 		{"rule sets", "user:grün:\n  - allow both ä/#\n", func() (any, error) { return readRuleSets(a, path) }},
 	} {
 		want := ""

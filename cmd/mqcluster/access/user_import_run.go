@@ -84,10 +84,6 @@ func (run *importRun) run(ctx context.Context) error {
 	return run.issueCerts(ctx)
 }
 
-func callNode[Q, A any](ctx context.Context, run *importRun, do api.Do[Q, A], request Q) (A, error) {
-	return cli.CallPaced(ctx, run.remote, do, request)
-}
-
 // prepare makes the checks, and then generates and saves the passwords.
 func (run *importRun) prepare(ctx context.Context) error {
 	tenants, users, err := run.listExisting(ctx)
@@ -115,7 +111,7 @@ func (run *importRun) listExisting(ctx context.Context) (tenants []api.Tenant, u
 	run.client.Tenant = "" // Only the park can import users, and it sees them all.
 	defer func() { run.client.Tenant = target }()
 	if len(run.file.Users) > importBatchSize || run.files != nil {
-		tenants, err = callNode(ctx, run, func(ctx context.Context, _ api.None) ([]api.Tenant, error) {
+		tenants, err = cli.CallPaced(ctx, run.remote, func(ctx context.Context, _ api.None) ([]api.Tenant, error) {
 			return run.client.ListTenants(ctx)
 		}, api.None{})
 	}
@@ -123,7 +119,7 @@ func (run *importRun) listExisting(ctx context.Context) (tenants []api.Tenant, u
 	if err != nil || len(tenants) == 0 && !lacksPassword && !run.certs {
 		return nil, nil, err
 	}
-	list, err := callNode(ctx, run, run.client.FindUsers, api.UserQuery{})
+	list, err := cli.CallPaced(ctx, run.remote, run.client.FindUsers, api.UserQuery{})
 	users = make(map[string]api.User, len(list))
 	for _, u := range list {
 		users[u.Name] = u
@@ -212,7 +208,7 @@ func (run *importRun) updates(row *importRow) bool { return row.Exists && !run.p
 
 func (run *importRun) sendBatches(ctx context.Context) error {
 	importUsers := func(ctx context.Context, request api.UserImport) (api.UserImportResult, error) {
-		return callNode(ctx, run, run.client.ImportUsers, request)
+		return cli.CallPaced(ctx, run.remote, run.client.ImportUsers, request)
 	}
 	rows, done := slices.DeleteFunc(slices.Clone(run.plan.Rows), (*importplan.Row).Skipped), 0
 	for batch := range slices.Chunk(rows, importBatchSize) {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth/sheet"
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/internal/atomicfile"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/filelock"
@@ -207,7 +208,7 @@ func (run *importRun) issueCert(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	issued, err := callNode(ctx, run, run.client.IssueCert, api.CertRequest{Name: name, Lifetime: run.lifetime, CSR: request})
+	issued, err := cli.CallPaced(ctx, run.remote, run.client.IssueCert, api.CertRequest{Name: name, Lifetime: run.lifetime, CSR: request})
 	if err != nil {
 		return err
 	}

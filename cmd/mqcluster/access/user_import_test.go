@@ -283,7 +283,7 @@ func TestImportChecksBeforeItChanges(t *testing.T) {
 func TestImportWaitsForTheRateLimit(t *testing.T) {
 	run := newImportRun(&cli.Remote{Timeout: time.Minute, Output: cli.Output{Console: &cli.Console{}}}, &sheet.Sheet{}, importFlags{})
 	calls := 0
-	_, err := callNode(t.Context(), run, func(context.Context, string) (string, error) {
+	_, err := cli.CallPaced(t.Context(), run.remote, func(context.Context, string) (string, error) {
 		if calls++; calls == 1 {
 			return "", fault.Errorf(fault.TooMany, "ask more slowly")
 		}

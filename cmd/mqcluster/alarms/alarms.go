@@ -17,9 +17,6 @@ import (
 	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
-// pageSize is the largest page that the API returns.
-const pageSize = 1000
-
 // Command returns mqcluster alarm.
 func Command(c *cli.Console) *cobra.Command {
 	return c.RemoteGroup("alarm", "List, acknowledge, silence and send alarms",
@@ -40,7 +37,7 @@ alert, or else the whole runbook. It is part of the binary, so it needs no node 
 internet access.`,
 		Example: "  mqcluster runbook node_down\n  mqcluster runbook clients_gone --language zh",
 		RunE: func(_ *cobra.Command, args []string) error {
-			name := strings.Join(args, "")
+			name := cli.OptionalArg(args)
 			title, text, found := docs.Runbook(name, lang == "zh")
 			if !found {
 				return fault.RunbookNotFound.New(name)
@@ -175,9 +172,7 @@ the texts.`,
 		if q.Limit < 1 {
 			return cli.Usagef("--limit must be at least 1")
 		}
-		if len(args) == 1 {
-			q.Search = args[0]
-		}
+		q.Search = cli.OptionalArg(args)
 		if err := r.ResolvePeriod(&q.Since, new(string)); err != nil {
 			return err
 		}
@@ -191,22 +186,15 @@ the texts.`,
 }
 
 func printHistory(ctx context.Context, r *cli.Remote, c *api.Client, q api.AlarmQuery, lang *language) error {
-	var all []api.Alarm
-	for limit := q.Limit; len(all) < limit; {
-		q.Limit = min(limit-len(all), pageSize)
-		page, err := c.AlarmHistory(ctx, q)
-		if err != nil {
-			return err
-		}
-		if all, q.Cursor = append(all, page.Items...), page.Next; page.Next == "" {
-			break
-		}
-	}
-	err := cli.List(&r.Output, all, nil, "ID LEVEL KIND STARTED ENDED ACKNOWLEDGED_BY TITLE", func(a api.Alarm) []any {
+	all, more, err := cli.FetchPages(q.Limit, func(cursor string, size int) (api.Page[api.Alarm], error) {
+		q.Cursor, q.Limit = cursor, size
+		return c.AlarmHistory(ctx, q)
+	})
+	err = cli.List(&r.Output, all, err, "ID LEVEL KIND STARTED ENDED ACKNOWLEDGED_BY TITLE", func(a api.Alarm) []any {
 		title, _ := lang.titleAndText(a)
 		return []any{a.ID, a.Level, a.Kind, r.TimeText(a.Since), r.TimeText(a.Ended), acknowledgedBy(a), title}
 	})
-	if q.Cursor != "" {
+	if more {
 		fmt.Fprintln(r.Err, lang.pick("There are older alarms: raise --limit, or add a filter.", "还有更早的告警：请增大 --limit，或添加筛选条件。"))
 	}
 	return err

@@ -26,9 +26,7 @@ Only such a silence can omit --for. Repeating a command replaces its earlier sil
   mqcluster alarm silence --kind devices_offline --about valve --for 8h
   mqcluster alarm silence --device test-bench`,
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
-			if len(args) == 1 {
-				q.Alarm = args[0]
-			}
+			q.Alarm = cli.OptionalArg(args)
 			set, err := c.SilenceAlarms(ctx, q)
 			until := "it is removed with mqcluster alarm unsilence " + set.Silence.ID
 			if !set.Silence.Until.IsZero() {

@@ -80,11 +80,10 @@ func (a *App) serveProbesWhile(ctx context.Context, cfg *config.Config, log *slo
 	} else {
 		defer probes.Close()
 	}
-	done := make(chan struct{})
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	defer close(done)
-	wg.Go(func() { newSystemdNotifier(a.Env, log).notifyWhilePending(done, n) })
+	stop := runInBackground(context.WithoutCancel(ctx), func(ctx context.Context) {
+		newSystemdNotifier(a.Env, log).notifyWhilePending(ctx.Done(), n)
+	})
+	defer stop()
 	return join(n.setReasons)
 }
 

@@ -84,10 +84,8 @@ command with --yes and without FILE.`,
 
 // confirmLockouts returns an error if the request would lock devices out, and the operator does not agree to that.
 func confirmLockouts(cmd *cobra.Command, r *cli.Remote, request api.ConfigRequest) error {
-	var plan api.ConfigResult
-	err := r.Call(cmd, func(ctx context.Context, c *api.Client) (err error) {
-		plan, err = c.PlanConfig(ctx, request)
-		return err
+	plan, err := cli.Fetch(cmd, r, func(ctx context.Context, c *api.Client) (api.ConfigResult, error) {
+		return c.PlanConfig(ctx, request)
 	})
 	if err != nil || len(plan.Devices.Lockouts) == 0 {
 		return err
@@ -130,9 +128,7 @@ func newConfigRequest(file string) (q api.ConfigRequest, err error) {
 }
 
 func printConfigChanges(r *cli.Remote, result *api.ConfigResult, dry bool) {
-	for _, warning := range result.Warnings {
-		fmt.Fprintln(r.Err, "warning:", cli.Printable(warning))
-	}
+	r.Warn(result.Warnings...)
 	for _, l := range result.Devices.Existing {
 		fmt.Fprintln(r.Err, "warning: with the files and settings already in effect,", cli.Printable(l.String()))
 	}

@@ -3,6 +3,7 @@ package app
 import (
 	"context"
 	"fmt"
+	"math"
 
 	"github.com/spf13/cobra"
 
@@ -26,17 +27,9 @@ func delayedListCommand(r *cli.Remote) *cobra.Command {
 topic to which they will be published.`,
 		Example: "  mqcluster delayed list 'lights/#'",
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
-			q := api.DelayedQuery{Limit: api.MaxPageSize}
-			if len(args) > 0 {
-				q.Filter = args[0]
-			}
-			page, err := c.ListDelayed(ctx, q)
-			all := page.Items
-			for err == nil && page.Next != "" {
-				q.Cursor = page.Next
-				page, err = c.ListDelayed(ctx, q)
-				all = append(all, page.Items...)
-			}
+			all, _, err := cli.FetchPages(math.MaxInt, func(cursor string, size int) (api.Page[api.DelayedMessage], error) {
+				return c.ListDelayed(ctx, api.DelayedQuery{Filter: cli.OptionalArg(args), Cursor: cursor, Limit: size})
+			})
 			return cli.List(&r.Output, all, err, "POSITION DUE TOPIC QOS BYTES PUBLISHER PAYLOAD", func(m api.DelayedMessage) []any {
 				return []any{m.Position, r.TimeText(m.Due), m.Topic, m.QoS, cli.Bytes(m.Size), m.Publisher, cli.PayloadText(m.Payload)}
 			})

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -86,9 +85,7 @@ func confirmStop(cmd *cobra.Command, r *cli.Remote, yes bool) error {
 	}); err != nil {
 		return err
 	}
-	for _, warning := range verdict.Warnings {
-		fmt.Fprintln(r.Err, "warning:", cli.Printable(warning))
-	}
+	r.Warn(verdict.Warnings...)
 	if len(verdict.Warnings) == 0 || yes || !r.CanAsk() {
 		return nil
 	}
@@ -116,9 +113,7 @@ func (a *App) watchDrain(ctx context.Context, c *api.Client, disabled bool) (sto
 	if disabled {
 		return func() {}
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	wg.Go(func() {
+	return runInBackground(ctx, func(ctx context.Context) {
 		tick, last := time.Tick(drainPollInterval), ""
 		for {
 			select {
@@ -133,7 +128,6 @@ func (a *App) watchDrain(ctx context.Context, c *api.Client, disabled bool) (sto
 			}
 		}
 	})
-	return func() { cancel(); wg.Wait() }
 }
 
 func printDrain(r *cli.Remote, request api.DrainRequest, result api.DrainResult) {

@@ -33,9 +33,7 @@ Each node keeps a few thousand entries in memory. They are lost when it restarts
 	cmd.Flags().StringVar(&q.Kind, "kind", "", "show only this kind: login, tls, websocket, duplicate-id (or twins), packet, queue, permission (or right), capacity (or room), ban, protocol or node")
 	cmd.Flags().IntVar(&q.Limit, "limit", 100, "maximum number of entries to show (up to 1000)")
 	cmd.RunE = r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
-		if len(args) == 1 {
-			q.Search = args[0]
-		}
+		q.Search = cli.OptionalArg(args)
 		q.Kind = cmp.Or(kindAliases[q.Kind], q.Kind)
 		list, err := c.Problems(ctx, q)
 		return r.Show(list, err, func() { printProblems(r, list, q) })

@@ -214,10 +214,8 @@ func importParts(cmd *cobra.Command, r *cli.Remote, path string, o *backupOpener
 // warnOfRevokedCertificates marks the users that come back without a valid certificate. Removing a user revokes its
 // certificates, and a restore never undoes a revocation.
 func (p *partialResult) warnOfRevokedCertificates(cmd *cobra.Command, r *cli.Remote) {
-	var certs []api.Cert
-	err := r.Call(cmd, func(ctx context.Context, c *api.Client) (err error) {
-		certs, err = c.ListCerts(ctx)
-		return err
+	certs, err := cli.Fetch(cmd, r, func(ctx context.Context, c *api.Client) ([]api.Cert, error) {
+		return c.ListCerts(ctx)
 	})
 	if err != nil {
 		fmt.Fprintln(r.Err, "warning: the users' certificates may be revoked, so check them with mqcluster cert list:", cli.Printable(err.Error()))

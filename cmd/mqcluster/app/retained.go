@@ -67,18 +67,12 @@ unmodified payload of a single topic.`,
 }
 
 // listRetained fetches pages until it has q.Limit messages or all of them.
-func listRetained(ctx context.Context, r *cli.Remote, c *api.Client, q api.RetainedQuery) (all []api.RetainedMessage, _ error) {
-	for limit := q.Limit; ; {
-		q.Limit = min(limit-len(all), api.MaxPageSize)
-		page, err := cli.CallPaced(ctx, r, c.Retained, q)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, page.Items...)
-		if q.Cursor = page.Next; q.Cursor == "" || len(all) >= limit {
-			return all, nil
-		}
-	}
+func listRetained(ctx context.Context, r *cli.Remote, c *api.Client, q api.RetainedQuery) ([]api.RetainedMessage, error) {
+	all, _, err := cli.FetchPages(q.Limit, func(cursor string, size int) (api.Page[api.RetainedMessage], error) {
+		q.Cursor, q.Limit = cmp.Or(cursor, q.Cursor), size
+		return cli.CallPaced(ctx, r, c.Retained, q)
+	})
+	return all, err
 }
 
 func retainedSetCommand(r *cli.Remote) *cobra.Command {

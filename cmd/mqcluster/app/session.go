@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -57,16 +56,13 @@ shows the number and size of its queued messages and the age of the oldest one.`
 
 // describeQueue returns the age of the oldest message, and a remark if the queue is full or partly counted.
 func describeQueue(q api.Queue) (oldest, state string) {
-	if !q.Oldest.IsZero() {
-		oldest = max(0, time.Since(q.Oldest)).Round(time.Second).String()
-	}
 	switch {
 	case q.Full:
 		state = "full: the oldest messages are dropped"
 	case q.More:
 		state = "partial count"
 	}
-	return oldest, state
+	return cli.AgeText(q.Oldest), state
 }
 
 // listSessions fetches pages until it has q.Limit sessions whose client ID has the prefix, or all of them.
@@ -130,28 +126,19 @@ payload. Over the API, that requires the operator role.`,
 
 // showQueue prints a session followed by up to limit of its queued messages.
 func showQueue(ctx context.Context, r *cli.Remote, c *api.Client, s api.SessionDetail, limit int) error {
-	const pageSize = 1000
 	if limit < 1 {
 		return cli.Usagef("--limit must be at least 1")
 	}
-	all, q := []api.QueuedMessage{}, api.QueueQuery{Client: s.Client}
-	for len(all) < limit {
-		q.Limit = min(limit-len(all), pageSize)
-		page, err := c.QueuedMessages(ctx, q)
-		if err != nil {
-			return err
-		}
-		if all, q.Cursor = append(all, page.Items...), page.Next; page.Next == "" {
-			break
-		}
-	}
-	if q.Cursor != "" {
+	all, more, err := cli.FetchPages(limit, func(cursor string, size int) (api.Page[api.QueuedMessage], error) {
+		return c.QueuedMessages(ctx, api.QueueQuery{Client: s.Client, Cursor: cursor, Limit: size})
+	})
+	if more {
 		defer fmt.Fprintln(r.Err, "More messages are queued: raise --limit.")
 	}
 	return r.Show(struct {
 		api.SessionDetail
 		Messages []api.QueuedMessage `json:"messages"`
-	}{s, all}, nil, func() {
+	}{s, all}, err, func() {
 		printSession(&r.Output, s)
 		fmt.Fprintln(r.Out)
 		t := r.Table("POSITION AT TOPIC QOS BYTES EXPIRES PUBLISHER PAYLOAD")

@@ -3,6 +3,7 @@ package app
 import (
 	"context"
 	"fmt"
+	"math"
 
 	"github.com/spf13/cobra"
 
@@ -58,13 +59,10 @@ func shareListCommand(r *cli.Remote) *cobra.Command {
 messages, and WAITING those that no member has been given.`,
 		Example: "  mqcluster share list\n  mqcluster share list -o json",
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, _ []string) error {
-			var all []api.ShareGroup
-			for q := (api.ShareQuery{}); ; {
-				page, err := c.ListShares(ctx, q)
-				if all, q.Cursor = append(all, page.Items...), page.Next; err != nil || page.Next == "" {
-					return cli.List(&r.Output, all, err, "GROUP STRATEGY FILTERS MEMBERS ONLINE BACKLOG WAITING OLDEST QUEUE", shareRow)
-				}
-			}
+			all, _, err := cli.FetchPages(math.MaxInt, func(cursor string, _ int) (api.Page[api.ShareGroup], error) {
+				return c.ListShares(ctx, api.ShareQuery{Cursor: cursor})
+			})
+			return cli.List(&r.Output, all, err, "GROUP STRATEGY FILTERS MEMBERS ONLINE BACKLOG WAITING OLDEST QUEUE", shareRow)
 		}),
 	}
 }

@@ -58,24 +58,18 @@ discards them.`,
 }
 
 func listRefused(ctx context.Context, r *cli.Remote, c *api.Client, name string, limit int) error {
-	const maxPage = 1000
-	var all []api.ShareRefused
-	for q := (api.ShareRefusedQuery{Name: name}); ; {
-		q.Limit = min(limit-len(all), maxPage)
-		page, err := c.ListShareRefused(ctx, q)
-		if all, q.Cursor = append(all, page.Items...), page.Next; err == nil && page.Next != "" && len(all) < limit {
-			continue
+	all, _, err := cli.FetchPages(limit, func(cursor string, size int) (api.Page[api.ShareRefused], error) {
+		return c.ListShareRefused(ctx, api.ShareRefusedQuery{Name: name, Cursor: cursor, Limit: size})
+	})
+	err = cli.List(&r.Output, all, err, "POSITION PUBLISHED TOPIC PUBLISHER BYTES ATTEMPTS WORKER NEXT", func(m api.ShareRefused) []any {
+		next := "set aside"
+		if !m.RetryAt.IsZero() {
+			next = r.TimeText(m.RetryAt)
 		}
-		err = cli.List(&r.Output, all, err, "POSITION PUBLISHED TOPIC PUBLISHER BYTES ATTEMPTS WORKER NEXT", func(m api.ShareRefused) []any {
-			next := "set aside"
-			if !m.RetryAt.IsZero() {
-				next = r.TimeText(m.RetryAt)
-			}
-			return []any{m.Position, r.TimeText(m.Time), m.Topic, m.Client, cli.Bytes(m.Size), m.Attempts, m.Member, next}
-		})
-		r.WarnAtLimit(len(all), limit, "raise --limit")
-		return err
-	}
+		return []any{m.Position, r.TimeText(m.Time), m.Topic, m.Client, cli.Bytes(m.Size), m.Attempts, m.Member, next}
+	})
+	r.WarnAtLimit(len(all), limit, "raise --limit")
+	return err
 }
 
 // printRefused prints the payload of one message.

@@ -70,10 +70,7 @@ func (a *App) repeat(cmd *cobra.Command, interval time.Duration, rounds int, pol
 	tick := time.Tick(interval)
 	for n := 1; ; n++ {
 		if err := poll(); err != nil {
-			if cmd.Context().Err() != nil {
-				return nil // An interrupt is the normal way to end the command.
-			}
-			return err
+			return ignoreIfCancelled(cmd.Context(), err) // An interrupt is the normal way to end the command.
 		}
 		if rounds > 0 && n >= rounds {
 			return nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -81,11 +82,7 @@ func printVerification(out *cli.Output, v api.Verification) {
 	t.Flush()
 	for _, d := range v.Differences {
 		how := "different"
-		missing := true
-		for _, n := range d.Nodes {
-			missing = missing && d.Sums[n] == ""
-		}
-		if missing {
+		if !slices.ContainsFunc(d.Nodes, func(node string) bool { return d.Sums[node] != "" }) {
 			how = "missing"
 		}
 		fmt.Fprintf(out.Out, "\n%s %s (key %q)\n  on node %s: %s\n", d.Kind, cli.Printable(d.Name), d.Key, strings.Join(d.Nodes, ", "), how)

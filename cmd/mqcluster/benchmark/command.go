@@ -22,12 +22,10 @@ import (
 // flags holds the command-line flags, from which loadConfig builds a loadgen.Config.
 type flags struct {
 	loadgen.Config
-	version                       uint8
 	cafile, cert, key, serverName string
 	tls                           bool
 	passwordFile                  string
 	output                        string
-	addrs, pubAddrs, subAddrs     []string
 }
 
 // Command returns the bench command, with its subcommands null and compare.
@@ -77,10 +75,10 @@ Scenarios:
 func (f *flags) register(cmd *cobra.Command) {
 	p := cmd.Flags()
 	p.StringVar(&f.Scenario, "scenario", loadgen.Pairs, "scenario to run: "+strings.Join(loadgen.Scenarios(), ", "))
-	p.StringSliceVar(&f.addrs, "addr", nil, `broker addresses, host:port, used round-robin; "null" selects a built-in no-op broker`)
-	p.StringSliceVar(&f.pubAddrs, "pub-addr", nil, "addresses for publishers, instead of --addr")
-	p.StringSliceVar(&f.subAddrs, "sub-addr", nil, "addresses for subscribers, instead of --addr")
-	p.Uint8Var(&f.version, "version", 4, "MQTT version: 3 (3.1), 4 (3.1.1) or 5")
+	p.StringSliceVar(&f.Addrs, "addr", nil, `broker addresses, host:port, used round-robin; "null" selects a built-in no-op broker`)
+	p.StringSliceVar(&f.PubAddrs, "pub-addr", nil, "addresses for publishers, instead of --addr")
+	p.StringSliceVar(&f.SubAddrs, "sub-addr", nil, "addresses for subscribers, instead of --addr")
+	p.Uint8Var(&f.Version, "version", 4, "MQTT version: 3 (3.1), 4 (3.1.1) or 5")
 	p.Uint8Var(&f.QoS, "qos", 0, "quality of service: 0, 1 or 2")
 	p.Var(cli.IntSizeFlag(&f.Size), "size", "payload size, at least 16 bytes (default: set by the scenario)")
 	p.IntVar(&f.Clients, "clients", 0, "number of publishers, subscribers, pairs or connections, depending on the scenario (default: set by the scenario)")
@@ -117,7 +115,6 @@ func (f *flags) registerClientFlags(cmd *cobra.Command) {
 // loadConfig validates the flags, reads the password and TLS files, and returns the configuration of a run.
 func (f *flags) loadConfig() (loadgen.Config, error) {
 	c := f.Config
-	c.Addrs, c.PubAddrs, c.SubAddrs, c.Version = f.addrs, f.pubAddrs, f.subAddrs, f.version
 	if f.output != "table" && f.output != "json" {
 		return c, fmt.Errorf("unknown output format %q: use table or json", f.output)
 	}
@@ -190,11 +187,16 @@ func runAndPrint(cmd *cobra.Command, c loadgen.Config, output string) error {
 	if report.Schema == 0 {
 		return err
 	}
-	if output == "json" {
-		enc := json.NewEncoder(cmd.OutOrStdout())
+	return errors.Join(err, printAs(cmd.OutOrStdout(), output, report, report.Table))
+}
+
+// printAs prints v as JSON if that is the format, and otherwise the result of text.
+func printAs(out io.Writer, format string, v any, text func() string) error {
+	if format == "json" {
+		enc := json.NewEncoder(out)
 		enc.SetIndent("", "  ")
-		return errors.Join(err, enc.Encode(report))
+		return enc.Encode(v)
 	}
-	_, printed := io.WriteString(cmd.OutOrStdout(), report.Table())
-	return errors.Join(err, printed)
+	_, err := io.WriteString(out, text())
+	return err
 }

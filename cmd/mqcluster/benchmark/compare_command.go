@@ -1,7 +1,6 @@
 package benchmark
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -69,11 +68,5 @@ func printResults(out io.Writer, c *bench.Results, format, markdownFile string) 
 			return fmt.Errorf("write --markdown: %w", err)
 		}
 	}
-	if format == "json" {
-		enc := json.NewEncoder(out)
-		enc.SetIndent("", "  ")
-		return enc.Encode(c)
-	}
-	_, err := io.WriteString(out, c.Markdown())
-	return err
+	return printAs(out, format, c, c.Markdown)
 }

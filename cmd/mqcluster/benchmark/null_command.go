@@ -30,7 +30,7 @@ set. This provides a bare TLS server as a baseline for handshake performance.`,
 			if listen != "" || tlsListen != "" {
 				return serveNull(cmd, f, listen, tlsListen)
 			}
-			f.addrs = []string{loadgen.NullAddress}
+			f.Addrs = []string{loadgen.NullAddress}
 			c, err := f.loadConfig()
 			if err != nil {
 				return err

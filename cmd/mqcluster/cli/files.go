@@ -32,6 +32,17 @@ func (a *Console) ReadText(path string, maxBytes int64) ([]byte, error) {
 	return text, nil
 }
 
+// ReadLines returns the trimmed lines of what ReadText reads, except empty ones and comments, which begin with #.
+func (a *Console) ReadLines(path string) (lines []string, _ error) {
+	text, err := a.ReadText(path, MaxText)
+	for line := range strings.Lines(string(text)) {
+		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
+			lines = append(lines, line)
+		}
+	}
+	return lines, err
+}
+
 // ReadPayload returns the unmodified content of a file or, for -, of standard input.
 func (a *Console) ReadPayload(path string) (payload []byte, err error) {
 	if path == "-" {

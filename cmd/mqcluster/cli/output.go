@@ -60,21 +60,23 @@ func (o *Output) Show(v any, err error, printText func()) error {
 // List returns err if it is not nil. Otherwise it prints items as a JSON array, or as a table in which row
 // supplies the cells of each item.
 func List[T any](o *Output, items []T, err error, header string, row func(T) []any) error {
-	if err != nil {
-		return err
+	if items == nil {
+		items = []T{}
 	}
-	if o.JSON() {
-		if items == nil {
-			items = []T{}
+	return o.Show(items, err, func() {
+		t := o.Table(header)
+		for _, item := range items {
+			t.Row(row(item)...)
 		}
-		return o.PrintJSON(items)
+		t.Flush()
+	})
+}
+
+// Warn prints each text as a warning on standard error.
+func (a *Console) Warn(texts ...string) {
+	for _, text := range texts {
+		fmt.Fprintln(a.Err, "warning:", Printable(text))
 	}
-	t := o.Table(header)
-	for _, item := range items {
-		t.Row(row(item)...)
-	}
-	t.Flush()
-	return nil
 }
 
 // WarnAtLimit warns on standard error if a list has reached its limit. hint says how to get the rest.

@@ -104,6 +104,15 @@ func (r *Remote) Call(cmd *cobra.Command, work func(context.Context, *api.Client
 	return err
 }
 
+// Fetch is Remote.Call for work that has a result.
+func Fetch[A any](cmd *cobra.Command, r *Remote, work func(context.Context, *api.Client) (A, error)) (result A, err error) {
+	err = r.Call(cmd, func(ctx context.Context, c *api.Client) (err error) {
+		result, err = work(ctx, c)
+		return err
+	})
+	return result, err
+}
+
 // rateLimitDelay is the pause before a retry, after the API's rate limit has refused a request.
 const rateLimitDelay = 250 * time.Millisecond
 
@@ -116,6 +125,21 @@ func CallPaced[Q, A any](ctx context.Context, r *Remote, do api.Do[Q, A], reques
 		response, err := do(ctx, request)
 		if err == nil || fault.KindOf(err) != fault.TooMany || !backoff.Sleep(ctx, rateLimitDelay) {
 			return response, err
+		}
+	}
+}
+
+// FetchPages calls fetch for one page after another, until it has limit items or all of them. The first cursor is
+// empty. The list is never nil, and more reports whether the node has a further page.
+func FetchPages[T any](limit int, fetch func(cursor string, size int) (api.Page[T], error)) (all []T, more bool, err error) {
+	all = []T{}
+	for cursor := ""; ; {
+		page, err := fetch(cursor, min(limit-len(all), api.MaxPageSize))
+		if err != nil {
+			return all, false, err
+		}
+		if all, cursor = append(all, page.Items...), page.Next; cursor == "" || len(all) >= limit {
+			return all, cursor != "", nil
 		}
 	}
 }
@@ -180,7 +204,7 @@ func (r *Remote) ShowChangeAs(v any, change api.Change, err error, done string) 
 // PrintWarnings prints the warnings of a response to standard error.
 func (r *Remote) PrintWarnings(w api.Warned) {
 	for _, warning := range w.Warnings {
-		fmt.Fprintln(r.Err, "warning:", Printable(redact.Text(warning)))
+		r.Warn(redact.Text(warning))
 	}
 }
 

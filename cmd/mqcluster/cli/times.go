@@ -68,6 +68,14 @@ func (a *Console) TimeText(t time.Time) string {
 	return t.In(a.OutputZone()).Format(timeLayout)
 }
 
+// AgeText formats the time since t, to the second. It returns "" for the zero time.
+func AgeText(t time.Time) string {
+	if t.IsZero() {
+		return ""
+	}
+	return max(time.Since(t), 0).Round(time.Second).String()
+}
+
 // UTCText is TimeText for a message that is composed without a Console.
 func UTCText(t time.Time) string { return new(Console).TimeText(t) }
 

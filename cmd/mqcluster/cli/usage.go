@@ -102,6 +102,9 @@ func ArgCount(low, high int) cobra.PositionalArgs {
 	}
 }
 
+// OptionalArg returns the argument of a command that takes at most one, or "" if there is none.
+func OptionalArg(args []string) string { return strings.Join(args, "") }
+
 // Exclusive returns a usage error if more than one of the flags is set, or if none is and one is required.
 func Exclusive(cmd *cobra.Command, required bool, names ...string) error {
 	var given []string

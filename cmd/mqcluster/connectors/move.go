@@ -208,9 +208,7 @@ If the old broker is already gone, use --force.`,
 			}
 			return r.Call(cmd, func(ctx context.Context, c *api.Client) error {
 				change, err := c.RemoveConnector(ctx, fsm.MoveConnector)
-				for _, warning := range change.Warnings {
-					fmt.Fprintln(r.Err, "warning:", cli.Printable(warning))
-				}
+				r.Warn(change.Warnings...)
 				return cmp.Or(r.Show(report, err, func() { report.printFinished(r, why) }), cli.CheckApplied(change))
 			})
 		},

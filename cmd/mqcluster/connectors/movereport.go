@@ -31,12 +31,10 @@ func fetchMoveReport(ctx context.Context, r *cli.Remote, c *api.Client, usersFil
 	if p.Differs = refused.Items; err != nil || usersFile == "" {
 		return p, err
 	}
-	text, err := r.ReadText(usersFile, cli.MaxText)
+	names, err := r.ReadLines(usersFile)
 	expected := map[string]bool{}
-	for line := range strings.Lines(string(text)) {
-		if name := strings.TrimSpace(line); name != "" && name[0] != '#' {
-			expected[name] = true
-		}
+	for _, name := range names {
+		expected[name] = true
 	}
 	for _, name := range slices.Concat(p.Here, p.Away) {
 		delete(expected, name)

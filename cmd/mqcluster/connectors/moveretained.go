@@ -18,10 +18,8 @@ func awaitRetainedCheck(cmd *cobra.Command, r *cli.Remote) (*api.Retained, error
 	show := cli.NewProgress(r.Err)
 	defer show.Clear()
 	for pause := 100 * time.Millisecond; ; pause = min(pause+pause/4, 2*time.Second) {
-		var move api.Move
-		err := r.Call(cmd, func(ctx context.Context, c *api.Client) (err error) {
-			move, err = c.Move(ctx)
-			return err
+		move, err := cli.Fetch(cmd, r, func(ctx context.Context, c *api.Client) (api.Move, error) {
+			return c.Move(ctx)
 		})
 		if err != nil || move.Retained == nil || !move.Retained.Checking {
 			return move.Retained, err

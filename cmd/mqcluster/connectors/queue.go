@@ -119,7 +119,9 @@ queue with their original time and position; other subscribers do not receive th
 			if retry {
 				return retryRefused(ctx, r, c, args[0])
 			}
-			all, err := fetchRefused(ctx, c, args[0], limit)
+			all, _, err := cli.FetchPages(limit, func(cursor string, size int) (api.Page[connector.Refused], error) {
+				return c.RefusedMessages(ctx, connector.RefusedQuery{Name: args[0], Cursor: cursor, Limit: size})
+			})
 			if giveUp && err == nil {
 				purged, err := c.PurgeSession(ctx, fsm.RefusedClient(args[0]))
 				return r.ShowChangeAs(purged, purged.Change, err, "the refused messages of connector "+args[0]+" were discarded")
@@ -148,14 +150,4 @@ func retryRefused(ctx context.Context, r *cli.Remote, c *api.Client, name string
 			fmt.Fprintf(r.Out, "%s not queued: only messages that match an outbound bridge rule can be retried\n", CountMessages(sum.Kept))
 		}
 	})
-}
-
-func fetchRefused(ctx context.Context, c *api.Client, name string, limit int) (all []connector.Refused, err error) {
-	for q := (connector.RefusedQuery{Name: name}); ; {
-		q.Limit = min(limit-len(all), 1000)
-		page, err := c.RefusedMessages(ctx, q)
-		if all, q.Cursor = append(all, page.Items...), page.Next; err != nil || page.Next == "" || len(all) >= limit {
-			return all, err
-		}
-	}
 }

@@ -31,16 +31,9 @@ func listCommand(r *cli.Remote) *cobra.Command {
 func PrintTable(r *cli.Remote, all []connector.State) {
 	t := r.Table("CONNECTOR KIND NODE STATE BEHIND OLDEST REFUSED TARGET")
 	for _, s := range all {
-		t.Row(s.Name, s.Kind, s.Node, s.State, s.Backlog, formatAge(s.Oldest), s.Refused, s.Target)
+		t.Row(s.Name, s.Kind, s.Node, s.State, s.Backlog, cli.AgeText(s.Oldest), s.Refused, s.Target)
 	}
 	t.Flush()
-}
-
-func formatAge(since time.Time) string {
-	if since.IsZero() {
-		return ""
-	}
-	return max(time.Since(since), 0).Round(time.Second).String()
 }
 
 func showCommand(r *cli.Remote) *cobra.Command {
@@ -105,7 +98,7 @@ func printConnector(r *cli.Remote, s *connector.State) {
 	if s.Backlog == 0 {
 		line("behind", "nothing")
 	} else {
-		line("behind", "%d messages, %s, oldest queued %s ago", s.Backlog, cli.SizeText(s.BacklogBytes), formatAge(s.Oldest))
+		line("behind", "%d messages, %s, oldest queued %s ago", s.Backlog, cli.SizeText(s.BacklogBytes), cli.AgeText(s.Oldest))
 	}
 	if s.Throttled {
 		line("rate", "at most %s, which is holding messages back", s.RateLimit)

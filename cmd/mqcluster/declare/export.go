@@ -29,14 +29,8 @@ backup: see mqcluster backup.`,
 		out, err := c.Export(ctx)
 		return r.Show(out, err, func() {
 			fmt.Fprint(r.Out, out.Text)
-			printWarnings(r, out.Warnings)
+			r.Warn(out.Warnings...)
 		})
 	})
 	return cmd
-}
-
-func printWarnings(r *cli.Remote, warnings []string) {
-	for _, warning := range warnings {
-		fmt.Fprintln(r.Err, "warning:", cli.Printable(warning))
-	}
 }

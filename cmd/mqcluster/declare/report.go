@@ -111,7 +111,7 @@ func (a *applyRun) printResult() {
 	if unlisted {
 		a.printUnlisted(r.Drift)
 	}
-	printWarnings(a.Remote, r.Warnings)
+	a.Warn(r.Warnings...)
 }
 
 func (a *applyRun) printLosses() {

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/units"
 )
 
@@ -47,12 +49,10 @@ func (s *scenario) run(ctx context.Context) error {
 
 // pause sleeps for d. It returns an error if ctx is cancelled or a node has exited unexpectedly.
 func (s *scenario) pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
+	if !backoff.Sleep(ctx, d) {
 		return context.Cause(ctx)
-	case <-time.After(d):
-		return s.cluster.ExitError()
 	}
+	return s.cluster.ExitError()
 }
 
 // startCluster starts the nodes, waits until all are ready voters, and creates the demo's user and history.
@@ -74,10 +74,8 @@ func (s *scenario) startCluster(ctx context.Context) error {
 		s.addEvent(infoEvent, "%s joined with a join token, over mutual TLS", n.Name)
 	}
 	err := c.await(ctx, "the promotion of the nodes to voters", func() bool {
-		for _, n := range c.nodes {
-			if !n.ready.Load() {
-				return false
-			}
+		if slices.ContainsFunc(c.nodes, func(n *node) bool { return !n.ready.Load() }) {
+			return false
 		}
 		status, err := c.status(ctx)
 		return err == nil && countLiveVoters(status) == len(c.nodes) && status.Leader != ""

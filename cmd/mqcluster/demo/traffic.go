@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -153,12 +154,8 @@ func (t *traffic) Close() error {
 // hasFlowedSince reports whether every publisher has a PUBACK for a message first sent after the given time,
 // and the subscriber to all topics has received such a message.
 func (t *traffic) hasFlowedSince(at time.Time) bool {
-	for _, p := range t.publishers {
-		if !p.hasAckSince(at) {
-			return false
-		}
-	}
-	return t.control.newest.Load() > at.UnixNano()
+	waiting := slices.ContainsFunc(t.publishers, func(p *publisher) bool { return !p.hasAckSince(at) })
+	return !waiting && t.control.newest.Load() > at.UnixNano()
 }
 
 // location returns "at NODE" for a connected client, and "offline" otherwise.

@@ -14,9 +14,6 @@ import (
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 )
 
-// pageSize is the largest page that the API returns.
-const pageSize = 1000
-
 // Command returns mqcluster device.
 func Command(c *cli.Console) *cobra.Command {
 	return c.RemoteGroup("device", "Show which devices are online, and why they disconnected",
@@ -57,9 +54,7 @@ overdue. certificate-due selects the devices whose certificate expires soon.`,
 		if cmd.Flags().Changed("offline-for") {
 			q.OfflineFor = offlineFor.String()
 		}
-		if len(args) == 1 {
-			q.Search = args[0]
-		}
+		q.Search = cli.OptionalArg(args)
 		q.State, q.Sort, q.Reason = snakeCase(q.State), snakeCase(q.Sort), snakeCase(q.Reason)
 		return r.Call(cmd, func(ctx context.Context, c *api.Client) error { return listDevices(ctx, r, c, q) })
 	}
@@ -72,7 +67,7 @@ overdue. certificate-due selects the devices whose certificate expires soon.`,
 	flags.StringVar(&q.Reason, "reason", "", "list only devices whose last disconnect had this reason, such as keep_alive_timeout")
 	flags.StringVar(&q.Sort, "sort", "", "sort by client, user, last-seen, first-seen, reconnects or connections (default: client)")
 	flags.BoolVar(&q.Reverse, "reverse", false, "reverse the order")
-	flags.IntVar(&q.Limit, "limit", pageSize, "maximum number of devices to list")
+	flags.IntVar(&q.Limit, "limit", api.MaxPageSize, "maximum number of devices to list")
 	cli.CompleteFlag(cmd, "state", "online", "offline", "flapping", "asleep", "overdue", "certificate-due")
 	cli.CompleteFlag(cmd, "sort", "client", "user", "last-seen", "first-seen", "reconnects", "connections")
 	return cmd
@@ -84,7 +79,7 @@ func listDevices(ctx context.Context, r *cli.Remote, c *api.Client, q api.Device
 	var all []api.Device
 	var page api.DevicePage
 	for limit := q.Limit; len(all) < limit; q.Cursor = page.Next {
-		q.Limit = min(limit-len(all), pageSize)
+		q.Limit = min(limit-len(all), api.MaxPageSize)
 		if page, err = c.ListDevices(ctx, q); err != nil {
 			return err
 		}

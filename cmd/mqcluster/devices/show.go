@@ -69,7 +69,7 @@ func fetchReport(ctx context.Context, r *cli.Remote, c *api.Client, q api.Timeli
 	out.Refusal, out.Unasked = summary.Refusal, summary.Unasked
 	// A page may end two events early, to keep a takeover together with its cause.
 	limit := q.Limit
-	q.Limit = min(limit, pageSize-2) + 2
+	q.Limit = min(limit, api.MaxPageSize-2) + 2
 	for {
 		page, err := c.DeviceTimeline(ctx, q)
 		if err != nil {

@@ -300,10 +300,7 @@ func (v *testClient) addFlags(cmd *cobra.Command) {
 func (v *testClient) parseAddress(timeout time.Duration) error {
 	host, port, err := net.SplitHostPort(v.address)
 	if err != nil {
-		host, port = v.address, "8883"
-		if v.Plaintext {
-			port = "1883"
-		}
+		host, port = v.address, "0" // Flags.Address chooses the default port.
 	}
 	if v.Port, err = strconv.Atoi(port); err != nil || host == "" {
 		return cli.Usagef("invalid --connect %q: expected host:port", v.address)

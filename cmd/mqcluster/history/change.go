@@ -178,10 +178,8 @@ func (c *lossPrompt) confirm(cmd *cobra.Command, q api.HistoryLossQuery, change 
 	if c.yes {
 		return true, nil
 	}
-	var loss api.HistoryLoss
-	err = c.Call(cmd, func(ctx context.Context, client *api.Client) (err error) {
-		loss, err = client.HistoryLoss(ctx, q)
-		return err
+	loss, err := cli.Fetch(cmd, c.Remote, func(ctx context.Context, client *api.Client) (api.HistoryLoss, error) {
+		return client.HistoryLoss(ctx, q)
 	})
 	if errors.Is(err, fault.ErrNotFound) {
 		return false, nil

@@ -27,9 +27,7 @@ A device to which the message was sent at QoS 0 is counted as sent, and is not l
 	cmd.Flags().StringVar(&q.At, "at", "", "check the message at this offset or position, such as 4711.3")
 	cmd.Flags().StringVar(&q.Role, "role", "", "check all devices that have this role")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if len(args) == 1 {
-			q.Topic = args[0]
-		}
+		q.Topic = cli.OptionalArg(args)
 		if (q.Topic == "") == (q.At == "") {
 			return cli.Usagef("name the message either by its topic or with --at")
 		}
@@ -47,10 +45,8 @@ func collectMissed(r *cli.Remote, cmd *cobra.Command, q api.MissedQuery) (api.Mi
 	all, progress := api.MissedPage{Items: []api.ClientReceipt{}}, cli.NewProgress(r.Err)
 	defer progress.Clear()
 	for q.Limit = readPageSize; ; {
-		var page api.MissedPage
-		err := r.Call(cmd, func(ctx context.Context, c *api.Client) (err error) {
-			page, err = c.MissedMessage(ctx, q)
-			return err
+		page, err := cli.Fetch(cmd, r, func(ctx context.Context, c *api.Client) (api.MissedPage, error) {
+			return c.MissedMessage(ctx, q)
 		})
 		all.Offset, all.Time, all.Topic, all.Items = page.Offset, page.Time, page.Topic, append(all.Items, page.Items...)
 		all.Unchecked += page.Unchecked

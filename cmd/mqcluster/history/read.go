@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/internal/backoff"
 )
 
 const (
@@ -101,15 +102,10 @@ func readAndPrint(cmd *cobra.Command, r *cli.Remote, q api.RecordedQuery, p *rec
 				return err
 			case page.Next != "":
 				continue
-			case !p.follow:
+			case !p.follow || !backoff.Sleep(cmd.Context(), followInterval):
 				return nil
 			}
-			select {
-			case <-cmd.Context().Done():
-				return nil
-			case <-time.After(followInterval):
-				q.Cursor = page.Follow
-			}
+			q.Cursor = page.Follow
 		}
 	})
 	// The hint is added here, because Call replaces the error if the node has stopped.

@@ -3,6 +3,7 @@ package history
 import (
 	"context"
 	"fmt"
+	"math"
 
 	"github.com/spf13/cobra"
 
@@ -18,13 +19,10 @@ func silentCommand(r *cli.Remote) *cobra.Command {
 LAST can be up to a tenth of that interval before the last message.`,
 		Example: "  mqcluster history silent meters",
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
-			var all []api.SilentTopic
-			for q := (api.SilentQuery{Name: args[0], Limit: readPageSize}); ; {
-				page, err := c.SilentTopics(ctx, q)
-				if all, q.Cursor = append(all, page.Items...), page.Next; err != nil || page.Next == "" {
-					return cli.List(&r.Output, all, err, "LAST TOPIC", func(t api.SilentTopic) []any { return []any{r.TimeText(t.Last), t.Topic} })
-				}
-			}
+			all, _, err := cli.FetchPages(math.MaxInt, func(cursor string, size int) (api.Page[api.SilentTopic], error) {
+				return c.SilentTopics(ctx, api.SilentQuery{Name: args[0], Cursor: cursor, Limit: size})
+			})
+			return cli.List(&r.Output, all, err, "LAST TOPIC", func(t api.SilentTopic) []any { return []any{r.TimeText(t.Last), t.Topic} })
 		}),
 	}
 }

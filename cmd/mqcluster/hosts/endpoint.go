@@ -59,10 +59,8 @@ that mqcluster status shows as neither the holder nor a standby.`,
 			if err != nil {
 				return err
 			}
-			var status api.Status
-			err = r.Call(cmd, func(ctx context.Context, c *api.Client) (err error) {
-				status, err = c.Status(ctx)
-				return err
+			status, err := cli.Fetch(cmd, r, func(ctx context.Context, c *api.Client) (api.Status, error) {
+				return c.Status(ctx)
 			})
 			if err != nil {
 				return err
@@ -122,7 +120,9 @@ four minutes, or until the host loses the address.`,
 				ports = append(ports, uint16(port))
 			}
 			r.Timeout += 2 * installer.NodeTimeout // The repetitions take less than that timeout.
-			return r.Call(cmd, func(ctx context.Context, c *api.Client) error { return installer.TakeOver(ctx, r.Out, c, address, ports) })
+			return r.Call(cmd, func(ctx context.Context, c *api.Client) error {
+				return installer.TakeOver(ctx, r.Out, c, address, ports)
+			})
 		},
 	}
 }

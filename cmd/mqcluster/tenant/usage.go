@@ -43,9 +43,7 @@ sessions, retained bytes and queued bytes. Months and days are in UTC, and 400 d
 		if err != nil {
 			return err
 		}
-		for _, warning := range statement.Warnings {
-			fmt.Fprintln(r.Err, "warning:", cli.Printable(warning))
-		}
+		r.Warn(statement.Warnings...)
 		switch *format {
 		case "json":
 			return r.PrintJSON(statement)
