@@ -104,7 +104,7 @@ func snapshotEverything(c *harness.Cluster) {
 	defer p.Disconnect(0)
 	for _, n := range c.Running() {
 		harness.Await(c.T, harness.Patience, func() bool {
-			for range 5 {
+			for range 50 { // Await pauses between its checks, and the threshold may be hundreds of entries away.
 				p.Pub("padding", 1, true, "x")
 			}
 			return n.Metric(snapshotIndexMetric) >= index
