@@ -138,9 +138,12 @@ func (f *fake) EndSession(_ context.Context, client string) (api.Change, error) 
 
 // fakeHealth answers what it holds.
 type fakeHealth struct {
-	live  error
 	ready api.Readiness
 }
 
-func (h *fakeHealth) Live() error          { return h.live }
 func (h *fakeHealth) Ready() api.Readiness { return h.ready }
+
+// noLogins is an Authenticator that offers no method of login.
+type noLogins struct{ Authenticator }
+
+func (noLogins) LoginMethods() api.LoginMethods { return api.LoginMethods{} }

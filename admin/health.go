@@ -13,10 +13,8 @@ import (
 	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
-// Health provides the results of /livez and /readyz. Its methods must not block.
+// Health provides the result of /readyz, and must not block. /livez needs none, because a fatal error ends the process.
 type Health interface {
-	// Live returns why the process should be restarted, or nil.
-	Live() error
 	Ready() api.Readiness
 }
 
@@ -28,10 +26,6 @@ func (s *Server) healthHandler(health Health, isMember func(address string) bool
 			// A host asks with its node's mesh address, so that it does not take the floating address after it was removed.
 			if address := r.URL.Query().Get("member"); address != "" && (isMember == nil || !isMember(address)) {
 				writeError(w, fault.Errorf(fault.NotFound, "that node is not a member of this cluster"))
-				return
-			}
-			if err := health.Live(); err != nil {
-				writeError(w, fault.As(fault.Unavailable, err))
 				return
 			}
 			writeJSON(w, http.StatusOK, map[string]bool{"live": true})

@@ -230,20 +230,3 @@ type LoginStore interface {
 	// FindLogin returns a session that has not expired, and postpones its idle timeout.
 	FindLogin(id string, hash []byte) (Identity, bool)
 }
-
-// tokensOnly is the default Authenticator. It refuses every login, so that only API tokens work.
-type tokensOnly struct{}
-
-var errTokensOnly = fault.Errorf(fault.Unauthenticated, "this node accepts only API tokens")
-
-func (tokensOnly) LoginMethods() api.LoginMethods                    { return api.LoginMethods{} }
-func (tokensOnly) StartOIDC(context.Context, string) (string, error) { return "", errTokensOnly }
-func (tokensOnly) ConfirmLogin(context.Context, Identity) error      { return errTokensOnly }
-
-func (tokensOnly) PasswordLogin(context.Context, netip.Addr, string, []byte) (Identity, error) {
-	return Identity{}, errTokensOnly
-}
-
-func (tokensOnly) FinishOIDC(context.Context, string, url.Values) (Identity, error) {
-	return Identity{}, errTokensOnly
-}

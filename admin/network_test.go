@@ -92,7 +92,7 @@ func openBounded(t *testing.T, config Config, r prometheus.Registerer, more ...f
 	s.pool.AddCert(ca.Leaf)
 	s.issue = func(name string) tls.Certificate { return *certificate(t, ca, name) }
 	deps := Deps{
-		Registerer: r,
+		Registerer: r, Authenticator: noLogins{},
 		Operations: s.operations(), Auditor: s.book, Access: s.tokens, Logger: slog.New(slog.NewTextHandler(s.log, &slog.HandlerOptions{Level: slog.LevelDebug})),
 		TLS: &tls.Config{
 			Certificates: []tls.Certificate{s.issue("localhost")},

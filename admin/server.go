@@ -59,7 +59,7 @@ type Deps struct {
 	// TLS and Access are needed for APIListen.
 	TLS    *tls.Config
 	Access Access
-	// Authenticator, if not nil, enables dashboard logins with a password or OpenID Connect.
+	// Authenticator checks dashboard logins with a password or OpenID Connect. The network API needs it.
 	Authenticator Authenticator
 	// ChangePassword, if not nil, lets the people whom Authenticator knows change their own password.
 	ChangePassword PasswordChanger

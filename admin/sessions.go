@@ -38,9 +38,6 @@ func newSessionManager(config Config, deps Deps, log *slog.Logger) *sessionManag
 	if deps.LocalLogins == nil {
 		deps.LocalLogins, _ = logins.Open("") // there is no file that could fail
 	}
-	if deps.Authenticator == nil {
-		deps.Authenticator = tokensOnly{}
-	}
 	return &sessionManager{
 		access: deps.Access, auth: deps.Authenticator, store: deps.Logins, auditor: deps.Auditor,
 		localCookie: nodeCookiePrefix + config.Node, local: deps.LocalLogins, log: log,

@@ -8,17 +8,9 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 )
 
-// CheckUpgradePath returns an error if the cluster is too old for a rolling upgrade to this version. The first
-// upgraded node would not talk to the others.
-func CheckUpgradePath(s *api.Status) error {
-	if c := UpgradePath(s); !c.OK {
-		return fmt.Errorf("%s: %s", c.Found, c.Remedy)
-	}
-	return nil
-}
-
-// UpgradePath is CheckUpgradePath as a line of upgrade --check.
-func UpgradePath(s *api.Status) api.StopCheck {
+// CheckUpgradePath fails if the cluster is too old for a rolling upgrade to this version. The first upgraded node
+// would not talk to the others.
+func CheckUpgradePath(s *api.Status) api.StopCheck {
 	c := api.StopCheck{Check: "feature level", OK: s.ReachedLevel >= fsm.MinLevel}
 	if c.OK {
 		return c

@@ -1,7 +1,6 @@
 package alarm
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 
@@ -15,19 +14,20 @@ func TestUpgradePath(t *testing.T) {
 	for name, tt := range map[string]struct {
 		reached uint32
 		b       api.Member
-		want    string // the end of the error
+		want    string // the end of the finding and the remedy
 	}{
-		"the previous release":        {fsm.MinLevel, api.Member{Level: fsm.MinLevel, Up: true}, "<nil>"},
-		"a member that never started": {fsm.MinLevel, api.Member{}, "<nil>"},
-		"this release":                {fsm.Level, api.Member{Level: fsm.Level}, "<nil>"},
+		"the previous release":        {fsm.MinLevel, api.Member{Level: fsm.MinLevel, Up: true}, ""},
+		"a member that never started": {fsm.MinLevel, api.Member{}, ""},
+		"this release":                {fsm.Level, api.Member{Level: fsm.Level}, ""},
 		"an older member":             {old, api.Member{Level: old, Up: true}, "below it: b: " + advice},
 		"an older member is down":     {old, api.Member{Level: old}, advice + "; if a member will not return, remove it with mqcluster leave b"},
 		"no level is reported":        {0, api.Member{Up: true}, advice},
 	} {
 		tt.b.Node = "b"
 		s := &api.Status{ReachedLevel: tt.reached, Members: []api.Member{{Node: "a", Level: fsm.MinLevel, Up: true}, tt.b}}
-		if got := fmt.Sprint(CheckUpgradePath(s)); !strings.HasSuffix(got, tt.want) {
-			t.Errorf("%s: got %q, want it to end with %q", name, got, tt.want)
+		c := CheckUpgradePath(s)
+		if c.OK != (tt.want == "") || !strings.HasSuffix(c.Found+": "+c.Remedy, tt.want) {
+			t.Errorf("%s: got %+v, want it to end with %q", name, c, tt.want)
 		}
 	}
 }

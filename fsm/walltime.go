@@ -63,14 +63,12 @@ func toWallTime(offsets []wallOffset, stamp int64) time.Time {
 	return time.UnixMilli(stamp)
 }
 
-// Ahead returns the last recorded offset of wall time from cluster time. ok is false until the cluster has
-// reached levelHandover, before which no offset may be proposed.
-func (s *Store) Ahead() (d time.Duration, ok bool) {
-	t := s.visible.Load()
-	if n := len(t.wallOffsets); n > 0 {
-		d = time.Duration(t.wallOffsets[n-1].ahead) * time.Millisecond
+// Ahead returns the last recorded offset of wall time from cluster time.
+func (s *Store) Ahead() time.Duration {
+	if offsets := s.visible.Load().wallOffsets; len(offsets) > 0 {
+		return time.Duration(offsets[len(offsets)-1].ahead) * time.Millisecond
 	}
-	return d, t.reached >= levelHandover
+	return 0
 }
 
 // Pause is a time between two leaders in which the Raft log has no entry. The cluster was down for at most that long.

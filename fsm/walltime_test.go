@@ -33,8 +33,8 @@ func TestWall(t *testing.T) {
 	look("the evening", evening, evening)
 	look("the first moment of the morning", morning, morning+night)
 	look("what is to come", r.stamp+5000, r.stamp+5000+night)
-	if d, ok := r.store.Ahead(); !ok || d.Milliseconds() != night {
-		t.Errorf("ahead by %v, %v", d, ok)
+	if d := r.store.Ahead(); d.Milliseconds() != night {
+		t.Errorf("ahead by %v", d)
 	}
 	r.stamp += 1000
 	tell(0, 0) // somebody has stepped the clock

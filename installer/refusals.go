@@ -16,8 +16,10 @@ const maxClockDifference = 2
 // refusals lists the reasons to change nothing.
 func (s *survey) refusals() []string {
 	// This comes first and alone, because the inspection of an older node has other failures, whose remedies would mislead.
-	if err := s.checkUpgradePath(); err != nil {
-		return []string{err.Error()}
+	if cluster := s.cluster(); cluster != nil && s.replacesRunningNodes() {
+		if path := alarm.CheckUpgradePath(cluster); !path.OK {
+			return []string{path.Found + ": " + path.Remedy}
+		}
 	}
 	if problems := s.unreachedProblems(); len(problems) > 0 {
 		return problems
@@ -43,14 +45,11 @@ func (s *survey) refusals() []string {
 	return all
 }
 
-// checkUpgradePath returns an error if the package would replace running nodes one at a time, in a cluster that is too old
-// for that. If all running nodes were upgraded together, the plan may start or remove the members that hold the cluster back.
-func (s *survey) checkUpgradePath() error {
+// replacesRunningNodes reports whether the package would upgrade running nodes one at a time. If all running nodes were
+// upgraded together, the plan may start or remove the members that hold the cluster back.
+func (s *survey) replacesRunningNodes() bool {
 	runsOlder := func(name string) bool { return s.reports[name].Status != nil && s.reports[name].Status.Level < s.level }
-	if cluster := s.cluster(); cluster != nil && slices.ContainsFunc(s.withData(), runsOlder) {
-		return alarm.CheckUpgradePath(cluster)
-	}
-	return nil
+	return slices.ContainsFunc(s.withData(), runsOlder)
 }
 
 // unreachedProblems lets an apply go on without a host only if that is a member which is down, and if no node stops, joins or leaves.

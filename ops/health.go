@@ -11,9 +11,6 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
 
-// Live is the liveness check of admin.Health. It always succeeds, because a fatal error ends the process.
-func (op *Operator) Live() error { return nil }
-
 // Ready is the readiness check of admin.Health. It reports whether the node can serve clients, or why not.
 func (op *Operator) Ready() api.Readiness {
 	st := op.Consensus.Status()

@@ -30,7 +30,6 @@ import (
 
 // State is the part of fsm.Store that an Authority reads.
 type State interface {
-	Ahead() (d time.Duration, ok bool)
 	AlarmOptions() *logpb.AlarmOptions
 	AppliedIndex() uint64
 	Audit(f func(*logpb.Audit) bool) error

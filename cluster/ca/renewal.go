@@ -93,8 +93,8 @@ func (a *Authority) handleRenew(ctx context.Context, r renewRequest) ([]byte, er
 // requestCert asks the leader to sign this node's mesh or listener certificate. The caller holds renewal.mu.
 func (a *Authority) requestCert(ctx context.Context, key crypto.Signer, forClients bool) ([]byte, error) {
 	var clusterWall time.Time
-	if _, known := a.store.Ahead(); known {
-		clusterWall = a.store.Wall(a.store.Stamp())
+	if stamp := a.store.Stamp(); stamp != 0 {
+		clusterWall = a.store.Wall(stamp)
 	}
 	if a.renewal.isWaiting(clusterWall) {
 		return nil, errRenewBackoff

@@ -118,9 +118,7 @@ func (g *leaseGranter) updateWallTime() {
 // loggedWallTime returns the wall time that the Raft log gives for a cluster time, or else this node's own.
 func (c *Consensus) loggedWallTime(stamp int64) time.Time {
 	if c.deps.WallOffset != nil && stamp != 0 {
-		if ahead, ok := c.deps.WallOffset(); ok {
-			return time.UnixMilli(stamp).Add(ahead)
-		}
+		return time.UnixMilli(stamp).Add(c.deps.WallOffset())
 	}
 	return c.deps.Wall()
 }
@@ -135,7 +133,7 @@ func (g *leaseGranter) recordWallOffset(lead *leadership, now time.Duration) {
 	g.mu.Lock()
 	known := g.wallKnown
 	g.mu.Unlock()
-	if _, ok := c.deps.WallOffset(); !ok || !known {
+	if !known {
 		return
 	}
 	var f raft.ApplyFuture
@@ -158,17 +156,15 @@ func (g *leaseGranter) recordWallOffset(lead *leadership, now time.Duration) {
 }
 
 // proposeWallOffset proposes a Tick with the offset of wall from stamp. It returns nil if the recorded offset
-// needs no update, or a member does not support one. The caller holds proposeMu.
+// needs no update. The caller holds proposeMu.
 func (c *Consensus) proposeWallOffset(lead *leadership, stamp int64, wall time.Time) raft.ApplyFuture {
 	why := lead.jump
 	if lead.jump = jumpNone; c.deps.WallOffset == nil {
 		return nil
 	}
-	recorded, ok := c.deps.WallOffset()
+	recorded := c.deps.WallOffset()
 	gap := wall.Sub(time.UnixMilli(stamp))
 	switch {
-	case !ok:
-		return nil
 	case why == jumpStep: // recorded may lack a Tick that is not applied yet
 	case why == jumpNewTerm && gap < recorded:
 		// So far only this node's clock may be known. An outage cannot explain why the offset has shrunk.

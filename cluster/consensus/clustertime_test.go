@@ -14,10 +14,10 @@ func TestWallTimeIsTold(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c := newClusterWith(t, 1, nil, func(_ string, d *Deps) {
 			f := d.FSM.(*fakeFSM)
-			d.WallOffset = func() (time.Duration, bool) {
+			d.WallOffset = func() time.Duration {
 				f.mu.Lock()
 				defer f.mu.Unlock()
-				return time.Duration(f.wall.GetAhead()) * time.Millisecond, true
+				return time.Duration(f.wall.GetAhead()) * time.Millisecond
 			}
 		})
 		c.waitForLeases()
@@ -59,16 +59,16 @@ func TestFirstEntryAfterAnOutageHasWallTime(t *testing.T) {
 		var early bool // an entry was applied without it
 		c := newClusterWith(t, 1, nil, func(_ string, d *Deps) {
 			f := d.FSM.(*fakeFSM)
-			d.WallOffset = func() (time.Duration, bool) {
+			d.WallOffset = func() time.Duration {
 				f.mu.Lock()
 				defer f.mu.Unlock()
 				if f.wall == nil {
 					mu.Lock()
 					defer mu.Unlock()
 					early = early || len(f.Nodes) > 0
-					return -time.Hour, true // as if log time had stood still for an hour
+					return -time.Hour // as if log time had stood still for an hour
 				}
-				return time.Duration(f.wall.GetAhead()) * time.Millisecond, true
+				return time.Duration(f.wall.GetAhead()) * time.Millisecond
 			}
 		})
 		c.waitForLeases()

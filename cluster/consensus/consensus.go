@@ -44,6 +44,8 @@ type State interface {
 	Stamp() int64
 	// Members returns the cluster's nodes as of AppliedIndex. The result is never modified afterwards.
 	Members() []*logpb.Member
+	// CheckNodeLevel returns an error if a node of this feature level is too old for the cluster.
+	CheckNodeLevel(level uint32) error
 	// Commands returns a running count of the commands applied. It may start again from 0.
 	Commands() uint64
 }
@@ -149,9 +151,9 @@ type Deps struct {
 	// ShouldStepClock reports whether a new leader should step cluster time forward to a wall time that is far ahead,
 	// so that the duration of an outage counts. If it is nil, the leader does not.
 	ShouldStepClock func() bool
-	// WallOffset returns the offset of wall time from cluster time that the Raft log last recorded, and whether all
-	// members support updates to it. If it is nil, no offset is recorded.
-	WallOffset func() (d time.Duration, ok bool)
+	// WallOffset returns the offset of wall time from cluster time that the Raft log last recorded. If it is nil,
+	// no offset is recorded.
+	WallOffset func() time.Duration
 	// OnSecrets is called when new secrets arrive from the leader (see SetSecrets). It must not block.
 	OnSecrets func([]byte)
 	// Storage replaces the files in Config.Dir, Now the monotonic clock that measures leases, and Wall the wall

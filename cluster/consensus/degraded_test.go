@@ -196,7 +196,7 @@ func TestOneWrongClock(t *testing.T) {
 				var ahead, furthest atomic.Int64
 				c := newClusterWith(t, 3, nil, func(node string, d *Deps) {
 					d.FSM = wallState{d.FSM, &ahead, &furthest}
-					d.WallOffset = func() (time.Duration, bool) { return time.Duration(ahead.Load()) * time.Millisecond, true }
+					d.WallOffset = func() time.Duration { return time.Duration(ahead.Load()) * time.Millisecond }
 					d.Wall = func() time.Time {
 						if wrong.Load() == node {
 							return time.Now().Add(offset)

@@ -164,6 +164,8 @@ func (f *fakeFSM) Stamp() int64 {
 	return f.LogTime
 }
 
+func (f *fakeFSM) CheckNodeLevel(uint32) error { return nil }
+
 func (f *fakeFSM) Commands() uint64 { return f.commands.Load() }
 
 func (f *fakeFSM) Members() []*logpb.Member {

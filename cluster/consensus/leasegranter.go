@@ -208,7 +208,7 @@ func (g *leaseGranter) handleRequest(ctx context.Context, lead *leadership, node
 	if !slices.ContainsFunc(g.c.Servers(), func(s Server) bool { return s.Node == node && s.Store == r.Store }) {
 		return refuse("the node is not a member of this cluster: it was removed or its disk was replaced; join it again")
 	}
-	if err := g.c.checkLevel(r.Level); err != nil {
+	if err := g.c.deps.State.CheckNodeLevel(r.Level); err != nil {
 		g.recordTooOld(node)
 		return refuse(err.Error())
 	}

@@ -13,14 +13,6 @@ import (
 
 const levelSeparator = " level="
 
-// checkLevel returns an error if a node of the given feature level is too old for the cluster.
-func (c *Consensus) checkLevel(level uint32) error {
-	if state, ok := c.deps.State.(interface{ CheckNodeLevel(uint32) error }); ok {
-		return state.CheckNodeLevel(level)
-	}
-	return nil
-}
-
 // withLevel returns a copy of req, which raft shares between goroutines, that names a feature level.
 func withLevel(req *raft.RequestPreVoteRequest, level uint32) *raft.RequestPreVoteRequest {
 	marked := *req
@@ -38,7 +30,7 @@ func (c *Consensus) refuseOldCandidate(rpc raft.RPC) bool {
 	address, text, _ := bytes.Cut(req.Addr, []byte(levelSeparator))
 	req.Addr = address
 	level, _ := strconv.ParseUint(string(text), 10, 32) // A request without a level counts as level 0.
-	err := c.checkLevel(uint32(level))
+	err := c.deps.State.CheckNodeLevel(uint32(level))
 	if err != nil {
 		rpc.Respond(nil, err)
 	}

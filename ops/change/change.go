@@ -24,7 +24,7 @@ import (
 // State is the part of fsm.Store that the service reads.
 type State interface {
 	ObjectState
-	Ahead() (d time.Duration, ok bool)
+	Ahead() time.Duration
 	AppliedIndex() uint64
 	Audit(f func(*logpb.Audit) bool) error
 	Stamp() int64
@@ -183,8 +183,7 @@ func (s *Service) Barrier(ctx context.Context) error {
 
 // ClusterTime estimates the cluster time in Unix ms from the local clock, as the last entry may be old.
 func (s *Service) ClusterTime() int64 {
-	ahead, _ := s.Store.Ahead()
-	return max(s.Store.Stamp(), time.Now().Add(-ahead).UnixMilli())
+	return max(s.Store.Stamp(), time.Now().Add(-s.Store.Ahead()).UnixMilli())
 }
 
 func (s *Service) HasLeader() bool {

@@ -31,10 +31,7 @@ type expiryScan struct {
 
 func (s *Service) newExpiryScan(view fsm.View) *expiryScan {
 	// Only log entries advance the store's time, and an idle cluster has none.
-	now := s.Store.Stamp()
-	if ahead, known := s.Store.Ahead(); known {
-		now = max(now, time.Now().Add(-ahead).UnixMilli())
-	}
+	now := max(s.Store.Stamp(), time.Now().Add(-s.Store.Ahead()).UnixMilli())
 	return &expiryScan{store: s.Store, view: view, now: now, bytesLeft: maxExpiryScanBytes}
 }
 

@@ -51,8 +51,6 @@ type pendingNode struct {
 	loggedAt time.Time
 }
 
-func (*pendingNode) Live() error { return nil }
-
 func (n *pendingNode) Ready() api.Readiness {
 	n.mu.Lock()
 	defer n.mu.Unlock()

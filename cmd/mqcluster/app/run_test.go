@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"log/slog"
 	"net"
 	"os"
@@ -28,7 +27,6 @@ type stubNode struct {
 	left  chan struct{}
 	asked chan struct{}
 	hang  chan struct{} // Close waits for it, if there is one
-	alive error
 	ready atomic.Bool
 	// applied is how often it was to read its configuration again.
 	applied atomic.Int32
@@ -36,7 +34,6 @@ type stubNode struct {
 
 func (s *stubNode) Left() <-chan struct{}  { return s.left }
 func (s *stubNode) Asked() <-chan struct{} { return s.asked }
-func (s *stubNode) Live() error            { return s.alive }
 func (s *stubNode) Config() *config.Config {
 	c := config.Defaults()
 	return &c
@@ -167,18 +164,29 @@ func TestWatchdogInterval(t *testing.T) {
 	}
 }
 
-// A node that is not well is not kept alive by its command line.
+// readyFunc is a node that is asked only whether it is ready.
+type readyFunc func() api.Readiness
+
+func (f readyFunc) Ready() api.Readiness { return f() }
+
+// A deadlocked node is not kept alive by its command line, because a ping follows only after the node has answered.
 func TestWatchdogStopsWithTheNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var log bytes.Buffer
-		ctx, cancel := context.WithTimeout(t.Context(), 1500*time.Millisecond)
-		defer cancel()
-		stub := &stubNode{left: make(chan struct{}), alive: errors.New("apply stands still")}
-		newSystemdNotifier([]string{"WATCHDOG_USEC=2000000"}, slog.New(slog.NewTextHandler(&log, nil))).notifyUntilStop(ctx, stub)
-		if !strings.Contains(log.String(), "apply stands still") {
-			t.Error(log.String())
+	path := filepath.Join(t.TempDir(), "notify")
+	systemd, err := net.ListenPacket("unixgram", path)
+	require.NoError(t, err)
+	defer systemd.Close()
+	s := newSystemdNotifier([]string{"NOTIFY_SOCKET=" + path}, slog.New(slog.DiscardHandler))
+	s.pingWatchdog(readyFunc(func() api.Readiness {
+		s.send("the node answers")
+		return api.Readiness{}
+	}))
+	require.NoError(t, systemd.SetReadDeadline(time.Now().Add(time.Minute)))
+	for _, want := range []string{"the node answers", "WATCHDOG=1"} {
+		buf := make([]byte, 100)
+		if n, _, err := systemd.ReadFrom(buf); err != nil || string(buf[:n]) != want {
+			t.Errorf("got %q (%v), want %q", buf[:n], err, want)
 		}
-	})
+	}
 }
 
 func TestCloseIsBounded(t *testing.T) {

@@ -118,12 +118,6 @@ func (s *systemdNotifier) reportReadiness(running readinessReporter) {
 // pingWatchdog sends WATCHDOG=1 if the node is live. A deadlocked node never returns from Ready, so the ping
 // is not sent and systemd kills the process.
 func (s *systemdNotifier) pingWatchdog(running readinessReporter) {
-	if live, can := running.(interface{ Live() error }); can {
-		if err := live.Live(); err != nil {
-			s.log.Error("liveness check failed, not notifying the systemd watchdog", "err", err)
-			return
-		}
-	}
 	running.Ready()
 	s.send("WATCHDOG=1")
 }

@@ -78,7 +78,7 @@ To perform a rolling upgrade, follow these steps on one node at a time:
 			}
 			q.Node = cmp.Or(node, status.Node)
 			// The nodes of a cluster that is too old cannot know that, so this binary judges it.
-			if path := alarm.UpgradePath(&status); !path.OK && (to == "" || q.Level > fsm.MinLevel) {
+			if path := alarm.CheckUpgradePath(&status); !path.OK && (to == "" || q.Level > fsm.MinLevel) {
 				return reportUpgrade(r, q.Node, []api.StopCheck{path})
 			}
 			verdict, err := c.CheckStop(ctx, q)
