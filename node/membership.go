@@ -64,7 +64,9 @@ func (f *formationGate) waitReason() string {
 }
 
 // awaitedMembers returns a sentence that says which members the cluster waits for before it accepts clients, or "".
-func (n *Node) awaitedMembers() string { return cmp.Or(n.oldData.waitReason(), n.forming.waitReason()) }
+func (n *Node) awaitedMembers() string {
+	return cmp.Or(n.oldData.waitReason(n.Config().Node.ID), n.forming.waitReason())
+}
 
 // markLeft logs why the node is no longer a member and closes the Left channel. Later calls do nothing.
 func (n *Node) markLeft(why string) {

@@ -39,14 +39,14 @@ func (g oldDataGate) sameReleaseOnly(proto string) bool {
 	return true
 }
 
-// waitReason returns a sentence that names the members that hold the cluster below fsm.MinLevel, or "".
-func (g oldDataGate) waitReason() string {
+// waitReason returns a sentence that names the other members that hold the cluster below fsm.MinLevel, or "".
+func (g oldDataGate) waitReason(self string) string {
 	if g.isOpen() {
 		return ""
 	}
 	var awaited []string
 	for _, m := range g.state.Members() {
-		if m.Level < fsm.MinLevel {
+		if m.Level < fsm.MinLevel && m.Node != self {
 			awaited = append(awaited, m.Node)
 		}
 	}
@@ -54,5 +54,6 @@ func (g oldDataGate) waitReason() string {
 		return ""
 	}
 	return fmt.Sprintf("the cluster's data is from before version %s, so it serves clients only once these members have started with "+
-		"this version: %s; upgrade them too, or remove one that will not return with mqcluster leave NODE", fsm.MinRelease, strings.Join(awaited, ", "))
+		"this version: %s; if they still serve clients, put this node's old version back, because such a cluster has no rolling upgrade; "+
+		"otherwise upgrade them too, or remove one that will not return with mqcluster leave NODE", fsm.MinRelease, strings.Join(awaited, ", "))
 }

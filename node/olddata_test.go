@@ -22,7 +22,7 @@ func (s stateAtLevel) Members() []*logpb.Member { return s.members }
 func TestOldDataGate(t *testing.T) {
 	protocols := []string{mesh.ProtoJoin, mesh.ProtoControl, mesh.ProtoRaft, consensus.ProtoSnapshot, mesh.ProtoGossip, consensus.ProtoLease, mesh.ProtoPack}
 	members := func(b uint32) []*logpb.Member {
-		return []*logpb.Member{{Node: "a", Level: fsm.Level}, {Node: "b", Level: b}}
+		return []*logpb.Member{{Node: "a", Level: b}, {Node: "b", Level: b}}
 	}
 	old := stateAtLevel{fsm.MinLevel - 1, members(fsm.MinLevel - 1)}
 	for name, tt := range map[string]struct {
@@ -40,7 +40,7 @@ func TestOldDataGate(t *testing.T) {
 		if tt.gate.isOpen() != tt.open || !slices.Equal(restricted, tt.restricted) {
 			t.Errorf("%s: open %v, and only the same release may use %v", name, tt.gate.isOpen(), restricted)
 		}
-		if why := tt.gate.waitReason(); !strings.Contains(why, tt.awaits) || (why == "") != (tt.awaits == "") {
+		if why := tt.gate.waitReason("a"); !strings.Contains(why, tt.awaits) || (why == "") != (tt.awaits == "") {
 			t.Errorf("%s: waits because %q", name, why)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/cluster/consensus"
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 )
@@ -54,6 +55,8 @@ func (g *Manager) handleLeave(ctx context.Context, r api.LeaveRequest) (uint64, 
 		return 0, fault.Errorf(fault.Conflict, "node %s is the only node that can be the leader: add nodes first, or stop the cluster", m.Node)
 	case m.Incarnation != 0 && !r.Force && !r.Compromised:
 		return 0, fault.Errorf(fault.Conflict, "node %s is up: run mqcluster leave on that node, or use --force", m.Node)
+	case m.Level < fsm.MinLevel && !r.Force && !r.Compromised && g.isReachable(ctx, m): // It only counts as down.
+		return 0, fault.Errorf(fault.Conflict, "node %s is running an old version: upgrade it, or stop it before you remove it", m.Node)
 	}
 	if !r.Force && !r.Compromised {
 		if err := g.checkLostEntries(ctx, m.Node); err != nil {

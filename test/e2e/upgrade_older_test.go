@@ -72,7 +72,7 @@ func TestOlderReleasesRefuseARollingUpgrade(t *testing.T) {
 		n.Stop()
 		n.Program = ""
 		n.Start()
-		wantHeldBack(n, leader.ID)
+		wantHeldBack(n, leader.ID, "put this node's old version back")
 		harness.AwaitLog(t, n, "talks only to nodes of its own version")
 		const lastIndex = "mqcluster_consensus_last_index"
 		index := n.Metric(lastIndex)
@@ -125,6 +125,36 @@ func TestOlderReleasesLostMember(t *testing.T) {
 		left[0].CLI("verify")
 		d.check(left[1])
 	})
+}
+
+// A member that still runs its old version counts as down for the upgraded ones, but is not removed without force.
+// Until then, all can go back.
+func TestOlderReleasesRunningMember(t *testing.T) {
+	t.Parallel()
+	c := harness.NewCluster(t, harness.Options{Program: buildOf(t, fifthRelease)})
+	d := writeDataset(c.Nodes[0], "before", 5)
+	upgraded, old := c.Nodes[:2], c.Nodes[2]
+	startWith := func(program string) {
+		for _, n := range upgraded {
+			n.Stop()
+			n.Program = program
+			n.Start()
+		}
+	}
+	startWith("")
+	wantHeldBack(upgraded[0], "this version: "+old.ID+";")
+	harness.Await(t, harness.Patience, func() bool {
+		_, err := upgraded[0].TryCLI("", "leave", old.ID)
+		if err == nil {
+			t.Fatal("the running member was removed")
+		}
+		return strings.Contains(err.Error(), "is running an old version")
+	}, func() string { return "leave does not say that the member runs an old version" })
+
+	startWith(old.Program)
+	c.WaitWhole()
+	old.CLI("verify")
+	d.check(upgraded[0])
 }
 
 // Only one data directory of a crashed cluster is left.

@@ -48,6 +48,7 @@ func TestOldLevelsAreNotExported(t *testing.T) {
 func TestOnlyTheGuardsAskForTheMinimumLevel(t *testing.T) {
 	guards := map[string]bool{
 		"alarm/upgradepath.go": true, "cmd/mqcluster/app/upgrade.go": true, "node/olddata.go": true, "cluster/consensus/snapshots.go": true,
+		"cluster/membership/leave.go": true,
 	}
 	comparison := regexp.MustCompile(`[<>]=? fsm\.MinLevel|(Reached|GetLevel)\(\) [<>]=? \d|ReachedLevel [<>]=? [1-9]`)
 	for _, s := range sources(t) {
