@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 )
@@ -49,12 +50,12 @@ func unmarshalBody(text []byte, into any) error {
 	return fmt.Errorf("the %s is not one valid JSON value: see byte %d", describeField(e.JSONPointer), e.ByteOffset+1)
 }
 
-// describeField returns a text such as: field "users/0/name".
+// describeField returns a text such as: field "users/0/name". The names are not escaped, or a secret in one would not be redacted.
 func describeField(at jsontext.Pointer) string {
 	if at == "" {
 		return "body"
 	}
-	return fmt.Sprintf("field %.200q", strings.TrimPrefix(string(at), "/"))
+	return fmt.Sprintf("field %.200q", strings.Join(slices.Collect(at.Tokens()), "/"))
 }
 
 // describeType says which JSON values a Go type accepts.

@@ -63,6 +63,7 @@ func TestRefusedBodies(t *testing.T) {
 		{`{"users":[{"name":"a","name":"hunter2"}]}`, `the field "users/0/name" is given twice`},
 		{`{"secrets":{"k":"hunter2","k":"b"}}`, `the field "secrets/k" is given twice`},
 		{`{"colour":"hunter2"}`, `unknown field "colour"`},
+		{`{"https://app:a~b@127.0.0.1":1}`, `unknown field "https://app:a~b@127.0.0.1"`}, // Redaction needs the form of a URL.
 		{`{"ifversion":"1"}`, `unknown field "ifversion"`},
 		{`{"if-version":"1"}`, `unknown field "if-version"`},
 		{"{\"name\":\"hunter2\xff\"}", string(errNotUTF8)},
