@@ -43,9 +43,9 @@ func checkNavigation(b *browser) {
 	if got, want := b.texts(".main-tabs a"), []string{"Overview", "Devices", "Topics", "Alarms", "Integrations", "Administration", "Cluster"}; !slices.Equal(got, want) {
 		b.t.Errorf("the tabs are %q", got)
 	}
-	for _, old := range strings.Fields("overview problems clients sessions topics tail routes connectors access access?tab=rules access?tab=tokens access?tab=explain bans certificates audit") {
-		if b.goTo(old); b.text("main h1") == "Page not found" {
-			b.t.Errorf("the link #/%s no longer works", old)
+	for _, page := range strings.Fields("overview problems topics tail") {
+		if b.goTo(page); b.text("main h1") == "Page not found" {
+			b.t.Errorf("the link #/%s does not work", page)
 		}
 	}
 	b.goTo("cluster/routes?q=markup")

@@ -198,8 +198,8 @@ func errorsOf(c *harness.Cluster, socket *http.Client, q markedRequest) string {
 	if answer.StatusCode != http.StatusOK {
 		return string(text)
 	}
-	if q.path == "/v1/acl/explain" {
-		return "" // its reason is the answer
+	if q.path == "/v1/acl/explain" || strings.HasPrefix(q.path, "/v1/bans?") {
+		return "" // its reason is the answer, or the stored note of a ban
 	}
 	return strings.Join(errorFields.FindAllString(string(text), -1), "\n")
 }

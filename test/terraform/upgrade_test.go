@@ -27,7 +27,7 @@ const (
 
 // standIns are the programs that the scripts call. The variables n1 and n2 hold the status of each node.
 var standIns = map[string]string{
-	"mqcluster": `node=${NODE:-$(basename "${*: -1}")}
+	"mqcluster": `last=${*: -1}; node=${NODE:-${last##*/}}
 case $* in
 version*) echo "{\"feature_level\": $LEVEL}" ;;
 *json*) [ -n "${!node}" ] && echo "${!node}" ;;
