@@ -54,7 +54,11 @@ func TestLongListings(t *testing.T) {
 			for i := range 20 {
 				n.Connect(harness.Clean(fmt.Sprint("long", i, strings.Repeat("x", 60_000))))
 			}
-			if out := list(t, "session", "list", "--sort", "queue", "--prefix", "long"); !strings.Contains(out, "may be more") {
+			sorted := []string{"session", "list", "--sort", "queue", "--prefix", "long"}
+			if out := list(t, sorted...); strings.Count(out, "long") != 20 || strings.Contains(out, "may be more") {
+				t.Errorf("%d of 20, and a word of more: %v", strings.Count(out, "long"), strings.Contains(out, "may be more"))
+			}
+			if out := list(t, append(sorted, "--limit", "15")...); !strings.Contains(out, "may be more") {
 				t.Errorf("%d of 20 and no word of the rest", strings.Count(out, "long"))
 			}
 		})
