@@ -85,7 +85,10 @@ func (al *auditLog) fullTenantAudit() *frequentAudit {
 // Audit calls f for each record of the audit log, newest first, until f returns false. If a record has a known
 // error code, its Outcome is this version's sentence for that code. Audit does not block apply.
 func (s *Store) Audit(f func(*logpb.Audit) bool) (err error) {
-	gen := s.acquireGeneration()
+	gen, err := s.acquireGeneration()
+	if err != nil {
+		return err
+	}
 	defer gen.release()
 	it, err := gen.db.NewIter(&pebble.IterOptions{LowerBound: []byte{keyAudit}, UpperBound: []byte{keyAudit + 1}})
 	if err != nil {

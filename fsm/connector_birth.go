@@ -157,7 +157,10 @@ func (ct *connectorTable) invalidateBirths(connector string, put *logpb.Connecto
 // Birth calls found with the connector's last Sparkplug birth message on a topic before a position, if there
 // is one. The payload is valid only during the call. Birth may block on the disk.
 func (s *Store) Birth(connector, topic string, before session.Pos, found func(at session.Pos, payload []byte)) (err error) {
-	gen := s.acquireGeneration()
+	gen, err := s.acquireGeneration()
+	if err != nil {
+		return err
+	}
 	defer gen.release()
 	it, err := gen.db.NewIter(&pebble.IterOptions{LowerBound: birthKeyPrefix(connector, topic), UpperBound: birthKey(connector, topic, before)})
 	if err != nil {

@@ -218,7 +218,10 @@ type Account struct {
 
 // Account reads the message counts of a connector as of one Raft log index. It may block on the disk.
 func (s *Store) Account(name string) (out Account, err error) {
-	v := s.view()
+	v, err := s.view()
+	if err != nil {
+		return out, err
+	}
 	defer func() { err = errors.Join(err, v.Close()) }()
 	l, err := readLedger(v.snap, name)
 	if err != nil {
@@ -237,7 +240,10 @@ func (s *Store) Account(name string) (out Account, err error) {
 
 // TrimmedAt returns the cluster time at which a Trim last dropped queued messages of a connector, or 0.
 func (s *Store) TrimmedAt(name string) (int64, error) {
-	gen := s.acquireGeneration()
+	gen, err := s.acquireGeneration()
+	if err != nil {
+		return 0, err
+	}
 	defer gen.release()
 	l, err := readLedger(gen.db, name)
 	return l.GetTrimmedAt(), err

@@ -223,7 +223,10 @@ func (dq *delayedQueue) isDelayedPermitted(d *logpb.Delayed) bool {
 // EachDelayed calls f for the delayed messages after the one with this due time and position, in that order, until f
 // returns false. It does not block apply.
 func (s *Store) EachDelayed(due int64, pos uint64, f func(*logpb.Delayed) bool) error {
-	gen := s.acquireGeneration()
+	gen, err := s.acquireGeneration()
+	if err != nil {
+		return err
+	}
 	defer gen.release()
 	return eachInRange(gen.db, delayedKey(due, pos+1), []byte{keyDelayed + 1}, func(_, v []byte) (bool, error) {
 		d := new(logpb.Delayed)

@@ -221,7 +221,7 @@ func counted(t testing.TB, s *Store) {
 // tallied checks what the store counts.
 func tallied(t testing.TB, s *Store) {
 	t.Helper()
-	v := s.view()
+	v := s.View().(*view)
 	defer v.Close()
 	messages, bytes, err := s.gc.countStoredMessages(v.snap)
 	m, b, known := s.Stored()

@@ -290,7 +290,10 @@ func (d Device) LastSeen() int64 {
 
 // Device returns the record of a client ID. It may block on the disk.
 func (s *Store) Device(client string) (d Device, found bool, err error) {
-	gen := s.acquireGeneration()
+	gen, err := s.acquireGeneration()
+	if err != nil {
+		return Device{}, false, err
+	}
 	defer gen.release()
 	rec, err := readDevice(gen.db, client)
 	return Device{client, rec}, rec != nil, err
@@ -302,7 +305,10 @@ func (s *Store) EachDevice(yield func(Device) bool) error { return s.EachDeviceA
 
 // EachDeviceAfter is EachDevice for the client IDs that follow one.
 func (s *Store) EachDeviceAfter(client string, yield func(Device) bool) error {
-	gen := s.acquireGeneration()
+	gen, err := s.acquireGeneration()
+	if err != nil {
+		return err
+	}
 	defer gen.release()
 	return eachInRange(gen.db, clientPrefix(keyDevice, client), []byte{keyDevice + 1}, func(k, v []byte) (bool, error) {
 		d := Device{string(k[1:]), new(logpb.Device)}
@@ -322,7 +328,10 @@ func (s *Store) DeviceCounts() (online, offline int) {
 // UserConnectedAt returns when a user last connected, or the zero time if it has not since the
 // cluster reached levelHistory. It may block on the disk.
 func (s *Store) UserConnectedAt(user string) (time.Time, error) {
-	gen := s.acquireGeneration()
+	gen, err := s.acquireGeneration()
+	if err != nil {
+		return time.Time{}, err
+	}
 	defer gen.release()
 	var at uint64
 	if err := readUint64(gen.db, string(keyUserSeen)+user, &at); err != nil || at == 0 {
@@ -354,10 +363,13 @@ func (s *Store) NeverConnected() ([]string, error) {
 	}
 	s.mu.Unlock()
 	slices.Sort(names)
-	gen := s.acquireGeneration()
+	gen, err := s.acquireGeneration()
+	if err != nil {
+		return nil, err
+	}
 	defer gen.release()
 	never := names[:0]
-	err := eachRecord(gen.db, keyUserSeen, func(seen, _ []byte) error {
+	err = eachRecord(gen.db, keyUserSeen, func(seen, _ []byte) error {
 		for ; len(names) > 0 && names[0] <= string(seen); names = names[1:] {
 			if names[0] != string(seen) {
 				never = append(never, names[0])

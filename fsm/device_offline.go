@@ -147,7 +147,10 @@ func (dt *deviceTable) evictFrom(from []byte, budget *int, due func(class byte, 
 // EachOfflineDevice calls yield for every device that went offline at or before the cluster time before,
 // until yield returns false. It reads no other records. It may block on the disk, and does not delay apply.
 func (s *Store) EachOfflineDevice(before int64, yield func(Device) bool) (err error) {
-	gen := s.acquireGeneration()
+	gen, err := s.acquireGeneration()
+	if err != nil {
+		return err
+	}
 	defer gen.release()
 	snap := gen.db.NewSnapshot()
 	defer func() { err = errors.Join(err, snap.Close()) }()

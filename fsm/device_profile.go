@@ -28,7 +28,10 @@ func (s *Store) EachUserProfile(f func(Device)) error {
 		online[user] = true
 	}
 	s.mu.Unlock()
-	gen := s.acquireGeneration()
+	gen, err := s.acquireGeneration()
+	if err != nil {
+		return err
+	}
 	defer gen.release()
 	return eachRecord(gen.db, keyProfile, func(_, v []byte) error {
 		d := new(logpb.Device)

@@ -30,8 +30,12 @@ func (s *Store) HistoryView() *HistoryView {
 	s.historyViewsMu.RLock()
 	defer s.historyViewsMu.RUnlock()
 	// In this order, each is at least as new as the one before.
-	applied, c, records := s.applied.Load(), s.Catalogue(), s.newPebbleSnapshot()
-	return &HistoryView{Catalogue: c, Pos: session.At(max(applied, c.index)+1, 0) - 1, records: records}
+	applied, c := s.applied.Load(), s.Catalogue()
+	v := &HistoryView{Catalogue: c, Pos: session.At(max(applied, c.index)+1, 0) - 1, records: closedSnapshot{}}
+	if records, err := s.newPebbleSnapshot(); err == nil {
+		v.records = records
+	}
+	return v
 }
 
 // Close releases the view. It is not idempotent.

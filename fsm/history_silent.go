@@ -110,7 +110,10 @@ func (h *History) IsSilent(t WatchedTopic, now int64) bool {
 // EachWatchedTopic calls yield for the watched topics of h in byte order, until it returns false. It may block on the
 // disk, and does not delay apply.
 func (s *Store) EachWatchedTopic(h *History, yield func(WatchedTopic) bool) error {
-	gen := s.acquireGeneration()
+	gen, err := s.acquireGeneration()
+	if err != nil {
+		return err
+	}
 	defer gen.release()
 	prefix := streamKeyPrefix(keyTopicTime, h.Messages)
 	return eachInRange(gen.db, prefix, prefixEnd(prefix), func(k, v []byte) (bool, error) {

@@ -37,7 +37,10 @@ const maxBacklogSeeks = 20_000
 // Backlogs measures the queues of the given clients, with one seek for each filter that has queued messages.
 // The seeks are limited, so it starts with the clients that are furthest behind. It may block on the disk.
 func (s *Store) Backlogs(clients []string) (out []Backlog, err error) {
-	v := s.view()
+	v, err := s.view()
+	if err != nil {
+		return nil, err
+	}
 	defer func() { err = errors.Join(err, v.Close()) }()
 	s.visits.Add(uint64(len(clients)))
 	out = make([]Backlog, len(clients))
@@ -165,7 +168,10 @@ const maxMomentsBytes = 16 << 20
 // Moments returns the cluster time in ms at which each queued message was published, by position. It omits
 // messages that have been deleted, and all further ones after it has read 16 MiB.
 func (s *Store) Moments(positions []session.Pos) (_ map[session.Pos]int64, err error) {
-	v := s.view()
+	v, err := s.view()
+	if err != nil {
+		return nil, err
+	}
 	defer func() { err = errors.Join(err, v.Close()) }()
 	out := map[session.Pos]int64{}
 	read := uint64(0)

@@ -83,7 +83,7 @@ func (s *Store) shareMembers(filter string) (out *ShareGroup, queues []shareQueu
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g := s.state.groups[filter]
-	if g == nil || s.closed {
+	if g == nil || s.closed.Load() {
 		return nil, nil, nil
 	}
 	out = &ShareGroup{Strategy: s.state.visible.strategyOf(g)}
@@ -118,7 +118,8 @@ func (s *Store) shareMembers(filter string) (out *ShareGroup, queues []shareQueu
 		}
 		out.Members = append(out.Members, member)
 	}
-	return out, queues, s.view()
+	v, _ = s.view() // Close needs the apply lock, so the store is still open.
+	return out, queues, v
 }
 
 // measureShareGroup fills in the backlog of g, and what its members hold.

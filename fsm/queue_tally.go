@@ -116,7 +116,10 @@ func (s *Store) Stored() (messages, bytes int64, ok bool) {
 // Waiting counts, up to limit, the unacknowledged messages of a session and their bytes. It includes shared
 // messages that the client would get if it connected now (see WaitsWith). It may block on the disk.
 func (s *Store) Waiting(client string, limit int) (messages int, bytes int64, err error) {
-	v := s.view()
+	v, err := s.view()
+	if err != nil {
+		return 0, 0, err
+	}
 	defer func() { err = errors.Join(err, v.Close()) }()
 	q := backlogCounter{view: v, limit: limit}
 	for _, name := range v.visible.queueSessions(client) {

@@ -78,7 +78,10 @@ func (s *sess) subsForTrim() []*sub {
 func (t *Trimmer) Plan(now int64) ([]*logpb.Trim, error) {
 	t.dropped = map[string]uint64{}
 	st, found := t.findCandidates()
-	v := t.store.view() // It is opened afterwards, so that it has the messages that made them candidates.
+	v, err := t.store.view() // It is opened afterwards, so that it has the messages that made them candidates.
+	if err != nil {
+		return nil, err
+	}
 	if v.visible.stored != st.stored {
 		return nil, v.Close() // A snapshot was restored meanwhile.
 	}

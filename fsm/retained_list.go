@@ -13,7 +13,10 @@ import (
 
 // RetainedBytes estimates the disk space of the retained messages, without those that are not flushed yet.
 func (s *Store) RetainedBytes() (uint64, error) {
-	gen := s.acquireGeneration()
+	gen, err := s.acquireGeneration()
+	if err != nil {
+		return 0, err
+	}
 	defer gen.release()
 	return gen.db.EstimateDiskUsage([]byte{keyRetained}, []byte{keyRetained + 1})
 }
@@ -22,7 +25,10 @@ func (s *Store) RetainedBytes() (uint64, error) {
 // gets its name, its retained message or nil, and whether there are messages below it. under is "" or ends
 // with a slash; "" leaves out topics that begin with $. It costs three seeks per child, whatever is below it.
 func (s *Store) RetainedLevels(under string, yield func(level string, m *session.Message, below bool) bool) (err error) {
-	v := s.view()
+	v, err := s.view()
+	if err != nil {
+		return err
+	}
 	defer func() { err = cmp.Or(err, v.Close()) }()
 	prefix := retainedKey(under) // shared by the keys of all topics that begin with under
 	it, err := v.snap.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})

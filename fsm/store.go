@@ -102,8 +102,8 @@ type Store struct {
 	flushEnded chan struct{}                     // wakes completeFlushLoop
 
 	gc       *collector
-	closed   bool
-	fsCloser io.Closer // stops the monitoring of slow writes
+	closed   atomic.Bool // set under mu
+	fsCloser io.Closer   // stops the monitoring of slow writes
 }
 
 // Open opens or creates the state in cfg.Dir. It loads sessions and subscriptions, but no messages.
@@ -203,17 +203,17 @@ func (s *Store) makeVisible() {
 // It does not block.
 func (s *Store) AccessVersion() uint64 { return s.Policy().Version() + s.accessChanges.Load() }
 
-// Close flushes what is applied and closes the store. It is idempotent.
+// Close flushes what is applied and closes the store. Views that are open stay usable, and later reads of the
+// disk return ErrClosed. It is idempotent.
 func (s *Store) Close() error {
 	if s.gc != nil {
 		s.gc.stop()
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed {
+	if s.closed.Swap(true) {
 		return nil
 	}
-	s.closed = true
 	s.awaitCheckpoint()
 	gen := s.gen.Load()
 	err := errors.Join(gen.payloads.copyAll(), gen.db.Flush())
@@ -278,14 +278,15 @@ func (g *generation) acquire() bool {
 	}
 }
 
-// acquireGeneration returns the current database with a reference, which the caller must release.
-func (s *Store) acquireGeneration() *generation {
-	for {
+// acquireGeneration returns the current database with a reference, which the caller must release, or ErrClosed.
+func (s *Store) acquireGeneration() (*generation, error) {
+	for !s.closed.Load() {
 		if gen := s.gen.Load(); gen.acquire() {
-			return gen
+			return gen, nil
 		}
 		// A restored snapshot replaced it just now.
 	}
+	return nil, ErrClosed
 }
 
 func (g *generation) release() {

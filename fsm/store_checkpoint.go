@@ -26,7 +26,10 @@ func IsTable(name string) bool {
 // Flush writes Pebble's memtable to disk and waits for that, without blocking apply. Call it before Snapshot,
 // which blocks apply until earlier flushes have finished.
 func (s *Store) Flush() error {
-	gen := s.acquireGeneration()
+	gen, err := s.acquireGeneration()
+	if err != nil {
+		return err
+	}
 	defer gen.release()
 	flushed, err := startFlush(gen.db)
 	if err == nil {
@@ -39,7 +42,11 @@ func (s *Store) Flush() error {
 // durable without the Raft log.
 func (s *Store) FlushAll() error {
 	s.mu.Lock()
-	gen := s.acquireGeneration()
+	gen, err := s.acquireGeneration()
+	if err != nil {
+		s.mu.Unlock()
+		return err
+	}
 	defer gen.release()
 	flushed, err := gen.startCompleteFlush()
 	if s.mu.Unlock(); err == nil {
@@ -58,7 +65,10 @@ func (g *generation) startCompleteFlush() (flushed <-chan struct{}, err error) {
 
 // Files returns the names of the files in the state's Pebble directory, and their total size.
 func (s *Store) Files() (names []string, bytes uint64, err error) {
-	gen := s.acquireGeneration()
+	gen, err := s.acquireGeneration()
+	if err != nil {
+		return nil, 0, err
+	}
 	defer gen.release()
 	names, err = s.cfg.FS.List(filepath.Join(s.cfg.Dir, gen.name))
 	return names, gen.db.Metrics().DiskSpaceUsage(), err

@@ -37,10 +37,13 @@ type pebbleSnapshot struct {
 	payloads *payloadSet // those to which snap refers
 }
 
-func (s *Store) newPebbleSnapshot() *pebbleSnapshot {
-	gen := s.acquireGeneration()
+func (s *Store) newPebbleSnapshot() (*pebbleSnapshot, error) {
+	gen, err := s.acquireGeneration()
+	if err != nil {
+		return nil, err
+	}
 	snap, payloads := gen.payloads.newSnapshot()
-	return &pebbleSnapshot{gen, snap, payloads}
+	return &pebbleSnapshot{gen, snap, payloads}, nil
 }
 
 func (p *pebbleSnapshot) close() error {
@@ -51,10 +54,12 @@ func (p *pebbleSnapshot) close() error {
 
 // Copy returns a point-in-time copy of the current state, which the caller must close. It does not block.
 func (s *Store) Copy() (*Copy, error) {
-	records := s.newPebbleSnapshot()
+	records, err := s.newPebbleSnapshot()
+	if err != nil {
+		return nil, err
+	}
 	c := &Copy{records: records}
 	// Every Pebble batch includes the applied index, so the summary matches the other records.
-	var err error
 	if c.Summary, err = readSummary(records.snap); err != nil {
 		err = errors.Join(err, c.Close())
 	}

@@ -157,7 +157,10 @@ func (s *Store) startApplyWatchdog() (stop func()) {
 // CheckTables reads every Pebble table from its file, bypassing the cache, and halts the store if one is
 // damaged or missing. It calls step before each table, and stops if that returns an error.
 func (s *Store) CheckTables(step func() error) error {
-	gen := s.acquireGeneration()
+	gen, err := s.acquireGeneration()
+	if err != nil {
+		return err
+	}
 	defer gen.release()
 	names, err := sstableFileNames(gen.db)
 	if err != nil {

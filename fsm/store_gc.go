@@ -282,7 +282,7 @@ func (c *collector) pinGeneration(locked func(*state)) *generation {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	gen := s.gen.Load()
-	if s.closed || !gen.acquire() {
+	if s.closed.Load() || !gen.acquire() {
 		return nil
 	}
 	locked(s.state)

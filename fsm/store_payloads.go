@@ -356,7 +356,10 @@ const completeFlushDelay = 2 * time.Second
 // Raft log until the next flush, which can be hours away, and could not repair damage to it.
 func (c *collector) completeFlushLoop() {
 	for c.awaitSignal(c.store.flushEnded, completeFlushDelay) {
-		gen := c.store.acquireGeneration()
+		gen, err := c.store.acquireGeneration()
+		if err != nil {
+			return
+		}
 		oldest, err := readFlushedUint64(gen.db, referenceMarkerKey)
 		if gen.release(); err == nil && oldest != 0 {
 			err = c.store.FlushAll()

@@ -25,7 +25,11 @@ func (s *Store) Snapshot() (raft.FSMSnapshot, error) {
 	if s.halted != nil { // Raft believes that the state has applied more.
 		return nil, s.halted
 	}
-	gen, index := s.acquireGeneration(), s.state.applied
+	gen, err := s.acquireGeneration()
+	if err != nil {
+		return nil, err
+	}
+	index := s.state.applied
 	pending, err := s.startCheckpointFlush(gen)
 	if err != nil {
 		gen.release()

@@ -27,19 +27,23 @@ type view struct {
 }
 
 // View returns a snapshot of the queued and retained messages without blocking. The caller must close it.
-func (s *Store) View() View { return s.view() }
-
-func (s *Store) view() *view {
-	for {
-		// The index is read before the snapshot is taken, so that pos is never beyond what the snapshot holds.
-		at, stamp, table := s.applied.Load(), s.clusterTime.Load(), s.visible.Load()
-		gen := s.gen.Load()
-		if !gen.acquire() {
-			continue // replaced by a restored snapshot just now
-		}
-		snap, payloads := gen.payloads.newSnapshot()
-		return &view{gen: gen, snap: snap, payloads: payloads, visible: table, pos: session.At(at+1, 0) - 1, now: stamp}
+func (s *Store) View() View {
+	v, err := s.view()
+	if err != nil {
+		return closedView{session.At(s.applied.Load()+1, 0) - 1}
 	}
+	return v
+}
+
+func (s *Store) view() (*view, error) {
+	// The index is read before the snapshot is taken, so that pos is never beyond what the snapshot holds.
+	at, stamp, table := s.applied.Load(), s.clusterTime.Load(), s.visible.Load()
+	gen, err := s.acquireGeneration()
+	if err != nil {
+		return nil, err
+	}
+	snap, payloads := gen.payloads.newSnapshot()
+	return &view{gen: gen, snap: snap, payloads: payloads, visible: table, pos: session.At(at+1, 0) - 1, now: stamp}, nil
 }
 
 func (v *view) Pos() session.Pos { return v.pos }

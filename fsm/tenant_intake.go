@@ -170,7 +170,7 @@ func (s *Store) LacksIntakes() bool {
 func (s *Store) AdoptIntakes(all []Intake) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed {
+	if s.closed.Load() {
 		return
 	}
 	st := s.state
