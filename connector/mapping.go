@@ -81,7 +81,6 @@ type mappedBatch struct {
 	outcomes  sink.Outcomes
 	passed    []sink.Message
 	indexes   []int // of each passed message in the batch
-	rejected  map[int]*mapping.Unreadable
 	transient []int // for each message, the number of Sparkplug metrics that were left out
 }
 
@@ -93,6 +92,9 @@ func (t *mappingTarget) Write(ctx context.Context, batch []sink.Message) error {
 		err = t.Target.Write(ctx, b.passed)
 	}
 	theirs, is := errors.AsType[sink.Outcomes](err)
+	if _, rejected := errors.AsType[*sink.RejectedError](err); rejected && len(b.passed) == 1 {
+		theirs, is = sink.Outcomes{err}, true
+	}
 	if err != nil && !is {
 		return err
 	}
@@ -101,8 +103,9 @@ func (t *mappingTarget) Write(ctx context.Context, batch []sink.Message) error {
 	}
 	t.status.updateUnreadable(func(unread *unreadableFields) {
 		for i := range batch {
-			// Count a rejected message only once, although it is retried while the target accepts nothing.
-			if m, u := &batch[i], b.rejected[i]; u != nil && (m.At == 0 || m.Redelivered || m.At > t.transformer.lastRejected) {
+			// Count a rejected message only once, although it is read again if an earlier one fails.
+			u, _ := errors.AsType[*mapping.Unreadable](b.outcomes[i])
+			if m := &batch[i]; u != nil && (m.At == 0 || m.Redelivered || m.At > t.transformer.lastRejected) {
 				t.transformer.lastRejected = max(t.transformer.lastRejected, m.At)
 				unread.add(m, u)
 			}
@@ -123,7 +126,7 @@ func (t *mappingTarget) Write(ctx context.Context, batch []sink.Message) error {
 }
 
 func (t *mappingTarget) mapBatch(batch []sink.Message) (b mappedBatch, err error) {
-	b.outcomes, b.rejected = make(sink.Outcomes, len(batch)), map[int]*mapping.Unreadable{}
+	b.outcomes = make(sink.Outcomes, len(batch))
 	b.passed, b.indexes, b.transient = make([]sink.Message, 0, len(batch)), make([]int, 0, len(batch)), make([]int, len(batch))
 	size, began := 0, time.Now()
 	for i := range batch {
@@ -137,7 +140,7 @@ func (t *mappingTarget) mapBatch(batch []sink.Message) (b mappedBatch, err error
 		case err != nil:
 			return b, err
 		case rejected != nil:
-			b.outcomes[i], b.rejected[i] = &sink.RejectedError{Reason: rejected, Final: rejected.IsFinal()}, rejected
+			b.outcomes[i] = &sink.RejectedError{Reason: rejected, Final: true}
 		case out.Filtered:
 			b.outcomes[i] = sink.ErrFiltered
 		default:

@@ -53,7 +53,7 @@ func placed(at session.Pos, topic string, payload []byte) sink.Message {
 func TestMappedMergesOutcomesAndCountsOnce(t *testing.T) {
 	away, full := errors.New("away"), &sink.RejectedError{Reason: errors.New("full")}
 	target := &rowTarget{answers: []error{away, full, sink.Outcomes{away, away}, sink.Outcomes{full, nil}}}
-	m := newMapped(t, &mapping.Config{When: `topic != "skip"`, Fields: mapping.Fields{{Name: "t", From: "payload.t", Type: mapping.Float}}}, target)
+	m := newMapped(t, &mapping.Config{When: `topic != "skip"`, Fields: mapping.Fields{{Name: "t", From: "payload.t", Type: mapping.Float, Required: new(false)}}}, target)
 	batch := []sink.Message{placed(1, "skip", nil), placed(2, "a", []byte(`{"t":1}`)), placed(3, "a", []byte(`{`)), placed(4, "b", []byte(`{"t":"x"}`))}
 	for _, want := range []error{away, full} {
 		if err := m.Write(t.Context(), batch); !errors.Is(err, want) {
@@ -71,6 +71,27 @@ func TestMappedMergesOutcomesAndCountsOnce(t *testing.T) {
 	}
 	if want := []string{`payload 1 "{" a`, `t 1 "x" b`}; !slices.Equal(counts, want) {
 		t.Errorf("got %q, want %q", counts, want)
+	}
+}
+
+// No run of messages that the mapping rejects, however long, is held against the target.
+func TestMappingErrorsAreFinal(t *testing.T) {
+	m := newMapped(t, &mapping.Config{When: "number(payload.kw) > 80", Fields: mapping.Fields{{Name: "t", From: "payload.t", Type: mapping.Float}}}, new(rowTarget))
+	batch := []sink.Message{placed(1, "a", []byte(`{"m3":1}`)), placed(2, "a", []byte(`text`)), placed(3, "a", []byte(`{"kw":91,"t":"21.5 C"}`))}
+	each, _ := errors.AsType[sink.Outcomes](m.Write(t.Context(), batch))
+	for i := range batch {
+		if rejected, is := errors.AsType[*sink.RejectedError](each[i]); !is || !rejected.Final {
+			t.Errorf("%s: got %#v", batch[i].Payload, each[i])
+		}
+	}
+}
+
+func TestValueThatTheTargetCannotStoreIsCounted(t *testing.T) {
+	tooLarge := &sink.RejectedError{Reason: &mapping.Unreadable{Field: "n", Example: `"70000"`, Reason: errors.New("out of range")}, Final: true}
+	m := newMapped(t, &mapping.Config{Fields: mapping.Fields{{Name: "n", From: "payload"}}}, &rowTarget{answers: []error{tooLarge}})
+	each, _ := errors.AsType[sink.Outcomes](m.Write(t.Context(), []sink.Message{placed(1, "a", []byte("70000"))}))
+	if counted := m.status.run.Unreadable; len(each) != 1 || !errors.Is(each[0], tooLarge) || len(counted) != 1 || counted[0].Field != "n" {
+		t.Errorf("got %v, and counted %+v", []error(each), counted)
 	}
 }
 

@@ -112,12 +112,16 @@ func (t *Topic) explainError(ctx context.Context, err error) error {
 	return err
 }
 
-// buildEntries returns the records of a batch in order. If one is too large, its message gets no records and
-// is marked as rejected in the outcomes.
+// buildEntries returns the records of a batch in order. If one is too large or cannot be encoded, its message
+// gets no records and is marked as rejected in the outcomes.
 func (t *Topic) buildEntries(batch []sink.Message) ([]entry, sink.Outcomes) {
 	entries, outcomes := make([]entry, 0, len(batch)), make(sink.Outcomes, len(batch))
 	for i := range batch {
 		m, before := &batch[i], len(entries)
+		if err := m.CheckFinite(); err != nil {
+			outcomes[i] = &sink.RejectedError{Reason: err, Final: true}
+			continue
+		}
 		record := kgo.Record{Key: []byte(m.Topic), Value: m.Payload, Timestamp: m.Time, Headers: t.headers(m)}
 		if m.Rows == nil {
 			entries = append(entries, entry{record, i})
@@ -131,7 +135,7 @@ func (t *Topic) buildEntries(batch []sink.Message) ([]entry, sink.Outcomes) {
 		for _, e := range entries[before:] {
 			if size := m.Size() - len(m.Payload) + len(e.record.Value) + len(m.Publisher); size > maxRecordSize {
 				reason := fmt.Errorf("the message is %d bytes long, but the record size limit is %d", size, maxRecordSize)
-				entries, outcomes[i] = entries[:before], &sink.RejectedError{Reason: reason}
+				entries, outcomes[i] = entries[:before], &sink.RejectedError{Reason: reason, Final: true}
 				break
 			}
 		}

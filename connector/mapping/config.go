@@ -49,7 +49,8 @@ type Field struct {
 	Unit    string `yaml:"unit,omitempty" json:"unit,omitempty"`
 	Format  string `yaml:"format,omitempty" json:"format,omitempty"`
 	Zone    string `yaml:"zone,omitempty" json:"zone,omitempty"`
-	// Required rejects a message whose value is missing or unreadable. Nil means true only for TimeField.
+	// Required says which values reject their message: true for missing and unreadable ones, and false for none.
+	// Nil rejects only unreadable ones, but means true for a TimeField that the connector file defines.
 	Required *bool `yaml:"required,omitempty" json:"required,omitempty"`
 }
 
@@ -62,7 +63,7 @@ func (c *Config) Columns() []Field {
 	all := slices.Clone(c.Fields)
 	if c.Sparkplug && len(all) == 0 {
 		return []Field{
-			{Name: TimeField, From: "item.timestamp", Type: Time, Required: new(false)},
+			{Name: TimeField, From: "item.timestamp", Type: Time},
 			{Name: "group_id", From: "topic.2", Type: String},
 			{Name: "edge_node", From: "topic.4", Type: String},
 			{Name: "device", From: "topic.5", Type: String},
@@ -165,7 +166,8 @@ type field struct {
 	converter
 	expression *expression // replaces source if it is set
 	wantKind   Kind
-	required   bool
+	// required rejects a message whose value is missing. optional accepts one whose value is unreadable.
+	required, optional bool
 	// perItem is false if all rows of a message have the same value.
 	perItem bool
 }
@@ -226,9 +228,9 @@ func (m *Mapper) compileEachAndWhen(c *Config) (err error) {
 var errNoEach = fault.MapEachMissing.New()
 
 func (m *Mapper) compileField(c Field) (f field, err error) {
-	f = field{name: c.Name, wantKind: c.Type, required: c.Name == TimeField}
+	f = field{name: c.Name, wantKind: c.Type, required: c.Name == TimeField && !m.hasDefaultFields}
 	if c.Required != nil {
-		f.required = *c.Required
+		f.required, f.optional = *c.Required, !*c.Required
 	}
 	switch {
 	case c.Name == "" || len(c.Name) > maxNameLen || strings.ContainsFunc(c.Name, unicode.IsControl):

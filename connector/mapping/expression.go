@@ -91,6 +91,13 @@ func oneLineError(err error) error {
 	return err
 }
 
+// isNilOperand reports whether an expression failed because a value that it needs is missing. The library has no
+// error types, so only its wording tells. TestMissingOperandGivesNull has each form.
+func isNilOperand(err error) bool {
+	text := err.Error()
+	return strings.Contains(text, "<nil>") || strings.Contains(text, "is nil, not") || strings.Contains(text, "on zero Value")
+}
+
 // isPerItem reports whether the result can differ between the rows of a message.
 func (e *expression) isPerItem() bool { return e.uses["item"] || e.uses["index"] || e.uses["key"] }
 

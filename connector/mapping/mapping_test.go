@@ -92,10 +92,10 @@ func TestRows(t *testing.T) {
 		{`fields: {t: payload.t float}`, "{\"t\":21.5}\x00", `{"t":21.5}`},
 		{`fields: {t: payload.t float}`, "\xef\xbb\xbf{\"t\":21.5}\r\n\x00\x00", `{"t":21.5}`},
 		{`fields: {t: payload.t float, h: payload.h string, i: payload.i string}`, `{"h":nan,"i":-inf,"t":21.5}`, `{"t":21.5,"h":"NaN","i":"-Infinity"}`},
-		{`fields: {t: payload.t float, u: payload.u}`, "{\"t\":21.5,\"u\":\"\xb0C\"}", `{"t":21.5,"u":null} ! u: "\"\xb0C\"": not UTF-8`},
+		{`fields: {t: payload.t float, u: {from: payload.u, required: false}}`, "{\"t\":21.5,\"u\":\"\xb0C\"}", `{"t":21.5,"u":null} ! u: "\"\xb0C\"": not UTF-8`},
 		{`fields: {t: payload.t}`, `{"t":21.5`, `rejected: payload: "{\"t\":21.5": not JSON`},
 		{`fields: {t: payload.t, all: payload}`, `t=1`, `{"t":null,"all":"t=1"} ! t: "t=1": not JSON`},
-		{`fields: {j: payload json}`, `t=1`, `rejected: payload: "t=1": not JSON`},
+		{`fields: {j: payload json}`, `t=1`, `rejected: j: "t=1": not JSON`},
 		{`fields: {v: payload, f: payload float, s: payload string, b: payload bytes}`, "21.5\x00", `{"v":21.5,"f":21.5,"s":"21.5","b":"MjEuNQA="}`},
 		{`fields: {v: payload}`, "\xff", `{"v":"/w=="}`},
 		{`fields: {v: {from: payload, decimal: ","}}`, `1.234`, `{"v":1234}`},
@@ -106,7 +106,7 @@ func TestRows(t *testing.T) {
 		{`fields: {time: {from: payload.ts, required: false}}`, `{}`, `{"time":null}`},
 
 		{`{each: payload, fields: {i: index, t: item.t, m: topic.2}}`, `[{"t":1},{"t":2}]`, `{"i":0,"t":1,"m":"m7"} {"i":1,"t":2,"m":"m7"}`},
-		{`{each: payload.v, fields: {k: key, v: item float, id: payload.id}}`, `{"id":4,"v":{"a":"ON","b":"x"}}`, `{"k":"a","v":1,"id":4} {"k":"b","v":null,"id":4} ! v: "x": not a number`},
+		{`{each: payload.v, fields: {k: key, v: {from: item, type: float, required: false}, id: payload.id}}`, `{"id":4,"v":{"a":"ON","b":"x"}}`, `{"k":"a","v":1,"id":4} {"k":"b","v":null,"id":4} ! v: "x": not a number`},
 		{`{each: payload.v, fields: {v: item}}`, `{"v":[]}`, `filtered`},
 		{`{each: payload.v, fields: {v: item}}`, `{"v":3}`, `rejected: each: "{\"v\":3}": the payload has no array or object at that path`},
 
@@ -125,11 +125,60 @@ func TestRows(t *testing.T) {
 		{`{when: item.t > 1, each: payload, fields: {i: index, t: {expr: item.t * 2 + index}}}`, `[{"t":1},{"t":2},{"t":3}]`, `{"i":1,"t":5} {"i":2,"t":8}`},
 		{`fields: {f: {expr: payload.t * 1.8 + 32}, n: {expr: payload.n}, s: {expr: 'sum(filter(payload.v, # > 1))'}, o: {expr: '{a: payload.v[1:]}'}, b: {expr: 'bitand(payload.v[2], 2) != 0'}}`,
 			`{"t":20,"n":9007199254740993,"v":[1,2,3]}`, `{"f":68,"n":9007199254740993,"s":5,"o":{"a":[2,3]},"b":true}`},
-		{`fields: {f: {expr: payload.t * 2}}`, `{"t":"x"}`, `{"f":null} ! f: "{\"t\":\"x\"}": invalid operation: string * int (line 1, column 11)`},
+		{`fields: {f: {expr: payload.t * 2}}`, `{"t":"x"}`, `rejected: f: "{\"t\":\"x\"}": invalid operation: string * int (line 1, column 11)`},
 		{`fields: {time: {expr: 'payload.d + " " + payload.t', format: 02.01.06 15:04, zone: "+02:00"}}`, `{"d":"03.04.26","t":"10:00"}`, `{"time":"2026-04-03T08:00:00Z"}`},
 	} {
 		if got := result(mustCompile(t, tt.config), tt.payload); got != tt.want {
 			t.Errorf("%s with %q:\n got %s\nwant %s", tt.config, tt.payload, got, tt.want)
+		}
+	}
+}
+
+func TestRequiredHasThreeStates(t *testing.T) {
+	const unreadable = `t: "21.5 C": not a number`
+	for payload, want := range map[string][3]string{
+		`{"t":21.5}`:     {`{"t":21.5}`, `{"t":21.5}`, `{"t":21.5}`},
+		`{"t":"21.5 C"}`: {"rejected: " + unreadable, "rejected: " + unreadable, `{"t":null} ! ` + unreadable},
+		`{}`:             {`{"t":null}`, "rejected: t: the value is missing", `{"t":null}`},
+		`{"t":null}`:     {`{"t":null}`, "rejected: t: the value is missing", `{"t":null}`},
+		`{"t":""}`:       {`{"t":null} ! t: "": not a number`, `rejected: t: "": not a number`, `{"t":null} ! t: "": not a number`},
+	} {
+		for i, option := range []string{"", ", required: true", ", required: false"} {
+			if got := result(mustCompile(t, "fields: {t: {from: payload.t, type: float"+option+"}}"), payload); got != want[i] {
+				t.Errorf("%s with %q:\n got %s\nwant %s", payload, option, got, want[i])
+			}
+		}
+	}
+}
+
+func TestMissingOperandGivesNull(t *testing.T) {
+	for _, expr := range []string{
+		"number(payload.t) * 1.8 + 32", "payload.t > 1", "-payload.t", "payload.a.b", "payload.v[0]", "round(payload.t)",
+		"float(payload.t)", "int(payload.t)", "upper(payload.s)", "len(payload.v)", "sum(payload.v)", "!payload.on", "payload.on ? 1 : 0",
+	} {
+		if got := result(mustCompile(t, fmt.Sprintf("fields: {f: {expr: %q}}", expr)), `{"other":1}`); got != `{"f":null}` {
+			t.Errorf("%s gives %s", expr, got)
+		}
+	}
+	m := mustCompile(t, "fields: {f: {expr: number(payload.t) * 1.8}}")
+	for _, payload := range []string{`{"t":"21.5 C"}`, `t=21.5`} {
+		if got := result(m, payload); !strings.HasPrefix(got, "rejected: f: ") {
+			t.Errorf("%s gives %s", payload, got)
+		}
+	}
+}
+
+func TestOnlyInfinityIsLostInJSON(t *testing.T) {
+	for _, tt := range []struct {
+		option, value string
+		rejects       bool
+	}{
+		{"type: float", "Infinity", true}, {"type: decimal", "-inf", true}, {"type: float", "NaN", false},
+		{"required: false", "Infinity", false}, {"required: true", "NaN", true},
+	} {
+		out, _ := mustCompile(t, "fields: {v: {from: payload.v, "+tt.option+"}}").Map(input(`{"v":` + tt.value + `}`))
+		if err := out.Rows[0].CheckFinite(); (err != nil) != tt.rejects || out.Rows[0][0].Problem() == nil {
+			t.Errorf("%s with %s: %v, and the problem %v", tt.value, tt.option, err, out.Rows[0][0].Problem())
 		}
 	}
 }
@@ -169,7 +218,7 @@ func TestConversions(t *testing.T) {
 		`format: "20060102150405-0700"`:     {`"20260403100000+0100"`: "2026-04-03T09:00:00Z"},
 		`format: "200601021504", zone: UTC`: {`202604031000`: "2026-04-03T10:00:00Z"},
 	} {
-		m := mustCompile(t, "fields: {v: {from: payload.v, "+options+"}}")
+		m := mustCompile(t, "fields: {v: {from: payload.v, required: false, "+options+"}}")
 		for value, want := range cases {
 			out, rejected := m.Map(input(`{"v":` + value + `}`))
 			if rejected != nil {
@@ -188,7 +237,7 @@ func TestConversions(t *testing.T) {
 }
 
 func TestASinkConvertsToItsOwnTypes(t *testing.T) {
-	out, _ := mustCompile(t, `fields: {all: payload, n: payload.n, day: payload.day, time: {from: payload.ts, unit: ms}}`).
+	out, _ := mustCompile(t, `fields: {all: payload, n: {from: payload.n, required: false}, day: payload.day, time: {from: payload.ts, unit: ms}}`).
 		Map(input(`{"n":"x","day":"2026-04-03","ts":1766822401500}` + "\x00"))
 	row := out.Rows[0]
 	if v, err := row.Get("all").As(Bytes); err != nil || !strings.HasSuffix(v.Text(), "}\x00") {
@@ -357,6 +406,11 @@ func FuzzMap(f *testing.F) {
 	const fields = `all: payload, v: payload.v, i: payload.v int, f: payload.v float, d: payload.v decimal, b: payload.v bool, j: payload.v json,
 		t: {from: payload.v, zone: Europe/Berlin}, u: {from: payload.v, unit: us}, n: payload decimal, e: {expr: payload}`
 	mappers := []*Mapper{mustCompile(f, "fields: {"+fields+"}"), mustCompile(f, "{each: payload.a, fields: {k: key, item: item, x: {expr: item}, "+fields+"}}")}
+	for _, m := range mappers {
+		for i := range m.fields {
+			m.fields[i].optional = true // No value fits all of these types, so no payload would give a row.
+		}
+	}
 	f.Fuzz(func(t *testing.T, payload string) {
 		for _, m := range mappers {
 			out, _ := m.Map(input(payload))

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"strconv"
 	"time"
 
@@ -33,8 +34,6 @@ type Unreadable struct {
 	// Example is the beginning of the value, quoted. It is empty if the value is missing.
 	Example string
 	Reason  error
-
-	final bool
 }
 
 func (u *Unreadable) Error() string {
@@ -45,12 +44,6 @@ func (u *Unreadable) Error() string {
 }
 
 func (u *Unreadable) Unwrap() error { return u.Reason }
-
-// IsFinal reports whether the fault lies in the message alone, so that no correction of the connector file
-// would help. The sink then rejects the message at once, instead of blocking its queue.
-func (u *Unreadable) IsFinal() bool {
-	return u.final || errors.Is(u.Reason, errAmbiguousTime)
-}
 
 func newUnreadable(name, text string, reason error) *Unreadable {
 	const most = 80
@@ -96,8 +89,8 @@ func (r Row) AppendJSON(b []byte) []byte {
 
 // As converts the value to kind k, using the unit, format, zone and decimal separator of its field. If that
 // fails, it returns null and records the cell's Problem, which counts once however often the message is
-// written. It returns an error only for a required field, and the sink then rejects the message. Call As on
-// the cell in the row, not on a copy.
+// written. It returns an error if the sink must reject the message. Call As on the cell in the row, not on
+// a copy.
 func (c *Cell) As(k Kind) (Value, error) { return c.convert(k, c.converter()) }
 
 // AsTimeIn is like As(Time), but reads a time without an offset in zone, unless the field has its own zone.
@@ -152,18 +145,40 @@ func (c *Cell) WithPart(v Value, use func(*Cell) error) error {
 }
 
 // MarkUnreadable records that the sink cannot store the value, for example because it exceeds the range of a
-// column. The sink writes null instead. For a required field it gets an error, and rejects the message.
+// column. If it returns an error, the sink rejects the message. Otherwise the sink writes null instead.
 func (c *Cell) MarkUnreadable(reason error) error { return c.recordProblem(c.Text(), reason) }
 
 // MarkAltered records that the sink has stored a changed value. It is counted, but never rejects the message.
 func (c *Cell) MarkAltered(reason error) { c.problem = newUnreadable(c.Name, c.Text(), reason) }
 
-// recordProblem records why the value is unreadable. It returns an error only if the field is required.
+var errNotFinite = errors.New("the target stores only finite numbers")
+
+// CheckFinite calls MarkUnreadable for each NaN and infinity, which neither JSON nor InfluxDB has.
+func (r Row) CheckFinite() error {
+	for i := range r {
+		c := &r[i]
+		if c.kind == Float && (math.IsNaN(c.Float()) || math.IsInf(c.Float(), 0)) || c.kind == Decimal && nonFiniteName(c.s) != "" {
+			if err := c.MarkUnreadable(errNotFinite); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// recordProblem records why the value is unreadable, and returns an error if that rejects the message.
 func (c *Cell) recordProblem(text string, reason error) error {
-	if c.problem = newUnreadable(c.Name, text, reason); c.field != nil && c.field.required {
+	c.problem = newUnreadable(c.Name, text, reason)
+	if f := c.field; f != nil && (f.required || !f.optional && !isBlank(text)) {
 		return c.problem
 	}
 	return nil
+}
+
+// isBlank reports whether text is how a device says that it has no reading. A null in its place loses nothing.
+func isBlank(text string) bool {
+	text = trimPadding(text)
+	return text == "" || nonFiniteName(text) == "NaN"
 }
 
 // Problem returns the reason why the value is unreadable, or nil.

@@ -1,6 +1,8 @@
 package mapping
 
 import (
+	"errors"
+
 	"github.com/expr-lang/expr/vm"
 	"github.com/tidwall/gjson"
 
@@ -27,12 +29,17 @@ type scope struct {
 	stepsLeft int   // negative if the budget is exceeded
 }
 
-// fillCell reads and converts the value of c's field. A failure is an error only if the field is required.
+// fillCell reads and converts the value of c's field. It returns an error if the message must be rejected.
 func (s *scope) fillCell(c *Cell) error {
 	f := c.field
 	v, text, err := s.readField(f)
 	if err == nil && v.kind == Null && s.hasBadMetric {
 		text, err = s.metricError(f)
+	}
+	if errors.Is(err, ErrNotJSON) && !f.required {
+		// Either another field keeps the whole payload, or the Mapper rejects the message.
+		c.problem = newUnreadable(c.Name, text, err)
+		return nil
 	}
 	if err != nil {
 		return c.recordProblem(text, err)
@@ -58,10 +65,10 @@ func (s *scope) fillCell(c *Cell) error {
 func (s *scope) readField(f *field) (v Value, text string, err error) {
 	switch {
 	case f.expression != nil:
-		if v, err = s.evaluate(f.expression); err != nil {
-			text = s.errorExample(f.expression)
+		if v, err = s.evaluate(f.expression); err == nil || isNilOperand(err) {
+			return v, "", nil
 		}
-		return v, text, err
+		return v, s.errorExample(f.expression), err
 	case f.origin == fromPayload && f.path == "":
 		return s.wholePayload(f), "", nil
 	case f.origin != fromPayload && f.origin != fromItem:

@@ -1,6 +1,7 @@
 package mapping
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strings"
@@ -33,7 +34,7 @@ func (c *Config) Warnings() []error {
 func (s *scope) decodeSparkplug() *Unreadable {
 	text, err := sparkplug.JSON(s.Topic, s.Payload, s.Birth)
 	if err != nil {
-		return &Unreadable{Field: "sparkplug", Reason: err, final: true}
+		return &Unreadable{Field: "sparkplug", Reason: err}
 	}
 	s.payload, s.doc, s.parsed, s.isJSON = text, documentWithPlaceholders(text), true, true
 	s.hasBadMetric = strings.Contains(text, `"`+sparkplug.UnreadableKey+`":{`)
@@ -51,7 +52,7 @@ func (s *scope) metricError(f *field) (name string, reason error) {
 		return "", nil
 	}
 	if found := s.item.Get(sparkplug.UnreadableKey).Map()[key]; found.Exists() {
-		return s.item.Get("name").Str, errors.New(found.Str)
+		return cmp.Or(s.item.Get("name").Str, "a metric without a name"), errors.New(found.Str)
 	}
 	return "", nil
 }

@@ -34,7 +34,7 @@ func TestQualityAndTransientMetrics(t *testing.T) {
 		{"", [][]byte{metric("a", sp.Quality(0)), metric("b", sp.Quality(500)), metric("c", sp.Quality(0x80000203))}, "a=0 b=500 c=-2147483133", 0},
 		{"", [][]byte{metric("a"), sp.Metric(sp.Alias(1), sp.Int(7))}, "a=192 wasBad=192", 0},
 		{"", [][]byte{metric("a", null), metric("b", null, sp.Quality(0)), metric("c", property(sp.Varint(2, 1)))}, "a= b=0 c=", 0},
-		{"", [][]byte{metric("a", property(sp.Text(8, "BAD"))), metric("b", property(sp.Varint(1, 3), sp.Varint(4, 1<<40)))}, "a=! b=!", 0},
+		{", fields: {metric: item.name, quality: {from: item.quality, type: int, required: false}}", [][]byte{metric("a", property(sp.Text(8, "BAD"))), metric("b", property(sp.Varint(1, 3), sp.Varint(4, 1<<40)))}, "a=! b=!", 0},
 		{"", [][]byte{instance(sp.Quality(500), metric("a"), metric("b", sp.Quality(0))), metric("c")}, "i/a=500 i/b=0 c=192", 0},
 		{"", [][]byte{metric("a", sp.Transient()), metric("b"), instance(sp.Transient(), metric("c"))}, "b=192", 2},
 		{"", [][]byte{metric("brief"), metric("brief", sp.Varint(6, 0)), sp.Metric(sp.Alias(2)), sp.Metric(sp.Alias(3)), metric("t/x")}, "", 5},

@@ -74,7 +74,10 @@ func TestOnlyTheRowTimeMustBePlausible(t *testing.T) {
 	}
 	payload := sp.Payload(2085978496000, sp.Metric(sp.Name("m"), sp.Type(2), sp.Int(1)))
 	in := Input{Received: received, Message: &session.Message{Topic: "spBv1.0/g/NDATA/n", Payload: payload}}
-	out, rejected := mustCompile(t, "sparkplug: true").Map(in)
+	if _, rejected := mustCompile(t, "sparkplug: true").Map(in); rejected == nil || rejected.Field != TimeField {
+		t.Errorf("by default, a Sparkplug metric from 2036 gives %v", rejected)
+	}
+	out, rejected := mustCompile(t, "{sparkplug: true, fields: {time: {from: item.timestamp, required: false}}}").Map(in)
 	if rejected != nil || out.Rows[0][0].Problem() == nil || !out.Rows[0].Time(received).Equal(received) {
 		t.Errorf("a Sparkplug metric from 2036 gives %v, %v", out.Rows, rejected)
 	}

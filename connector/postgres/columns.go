@@ -154,14 +154,16 @@ func (t *Table) checkQualityColumn() error {
 	return fault.PostgresQualityMissing.New(fmt.Sprintf("ALTER TABLE %s ADD %s bigint", t.name, name))
 }
 
-// markLostQuality counts each quality other than good as unreadable, if the table has no column for it.
-func (t *Table) markLostQuality(batch []sink.Message) {
+// checkLostQuality rejects a message with a quality other than good, if the table has no column for it. Its value
+// would look like a good one there.
+func (t *Table) checkLostQuality(batch []sink.Message) error {
 	missing := t.checkQualityColumn()
 	for i := 0; missing != nil && i < len(batch); i++ {
 		for _, row := range batch[i].Rows {
 			if c := row.Get(mapping.QualityField); c != nil && c.Kind() == mapping.Int && c.Int() != sparkplug.QualityGood {
-				_ = c.MarkUnreadable(missing) // Only a required field gives an error.
+				return &sink.RejectedError{Reason: c.MarkUnreadable(missing), Final: true}
 			}
 		}
 	}
+	return nil
 }

@@ -122,7 +122,7 @@ func (r *rowEncoder) appendRange(b []byte, c *column, cell *mapping.Cell, text s
 	return appendText(b, c, text[done:]), nil
 }
 
-// appendUnreadable appends NULL and marks the cell unreadable. A strict column or required field is an error.
+// appendUnreadable appends NULL and marks the cell unreadable. It returns an error if that rejects the message.
 func appendUnreadable(b []byte, c *column, cell *mapping.Cell, reason error) ([]byte, error) {
 	if c.strict {
 		return b, fmt.Errorf("%s: %.80q: %w", c.name, cell.Text(), reason)

@@ -75,7 +75,7 @@ func testDryRunShowsRows(t *testing.T, c *connector) {
 	c.SQL(`CREATE TABLE lines (n integer PRIMARY KEY); INSERT INTO lines VALUES (1), (2);
 		CREATE TABLE samples (line integer REFERENCES lines DEFERRABLE INITIALLY DEFERRED, v numeric(3,1), site text DEFAULT 'north', hidden text, ` + keyColumns + `);
 		CREATE USER viewer PASSWORD 'secret'; GRANT INSERT, SELECT (line, v, site, source, at) ON samples TO viewer`)
-	c.user, c.more = "viewer", "map: {each: payload, fields: {line: item.0, v: item.1}}"
+	c.user, c.more = "viewer", "map: {each: payload, fields: {line: item.0, v: {from: item.1, required: false}}}"
 	samples := func() []sink.Message {
 		return c.mapped(message(1, `[[1,"21,54"],[2,"x"]]`), message(2, `[[3,1]]`), message(3, `[[1,1]]`))
 	}

@@ -144,7 +144,9 @@ func (t *Table) insertAndCommit(ctx context.Context, todo []sink.Message) error 
 }
 
 func (t *Table) insert(ctx context.Context, todo []sink.Message) (err error) {
-	t.markLostQuality(todo)
+	if err := t.checkLostQuality(todo); err != nil {
+		return err
+	}
 	if t.buf, err = t.encoder.appendAll(t.buf[:0], todo, t.origin.ownSource()); err != nil || len(t.buf) == 0 {
 		return err
 	}

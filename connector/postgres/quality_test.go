@@ -41,11 +41,10 @@ func testTableWithoutQuality(t *testing.T, c *connector) {
 		t.Errorf("the dry run gives %q, %v", trial.Found(), err)
 	}
 	table, batch := c.open(), goodAndBad(1)
-	c.write(table, batch...)
-	good, bad := batch[0].Rows[0].Get(mapping.QualityField).Problem(), batch[0].Rows[1].Get(mapping.QualityField).Problem()
-	if good != nil || bad == nil || !strings.Contains(bad.Error(), remedy) {
-		t.Errorf("the good metric has the problem %v, and the bad one %v", good, bad)
-	}
+	c.rejects(table, batch[0], remedy)
+	good := message(1, string(sp.Payload(uint64(noon.UnixMilli()), sp.Metric(sp.Name("good"), sp.Double(7)))))
+	good.Topic = batch[0].Topic
+	c.write(table, good)
 
 	// A field that the connector file names is not optional.
 	own := *c
@@ -56,7 +55,7 @@ func testTableWithoutQuality(t *testing.T, c *connector) {
 	c.SQL(remedy)
 	batch = goodAndBad(2)
 	c.write(table, batch...)
-	c.Wants("SELECT metric, quality FROM released ORDER BY at, source", "good|\nbad|\ngood|192\nbad|0")
+	c.Wants("SELECT metric, quality FROM released ORDER BY at, source", "good|\ngood|192\nbad|0")
 	if problem := batch[0].Rows[1].Get(mapping.QualityField).Problem(); problem != nil {
 		t.Error(problem)
 	}

@@ -18,7 +18,7 @@ func TestBadReadings(t *testing.T) {
 func testWholePayloadLosesNoRow(t *testing.T, c *connector) {
 	payloads := []string{`{"dateCode":"2021\u0000\u0000"}`, `{"\u0000":"\udead"}`, `{"a":1e999999}`, "{\"u\":\"\xb0C\"}"}
 	deep := strings.Repeat("[", 5000) + "1e131071,1e-16383" + strings.Repeat("]", 5000)
-	for _, more := range []string{"", "  columns: {payload: payload jsonb}", "map: {fields: {payload: payload json}}"} {
+	for _, more := range []string{"", "  columns: {payload: payload jsonb}", "map: {fields: {payload: {from: payload, type: json, required: false}}}"} {
 		c.more = more
 		c.SQL("DROP TABLE IF EXISTS whole; CREATE TABLE whole (payload jsonb, " + keyColumns + ")")
 		table, counted := c.open(), 0

@@ -49,7 +49,7 @@ func (r *rowEncoder) appendAll(b []byte, batch []sink.Message, source int64) (_ 
 	for i := range batch {
 		for n, row := range rowsOf(&batch[i]) {
 			if b, err = r.appendRow(b, &batch[i], row, source+int64(n)); err != nil {
-				return b, &sink.RejectedError{Reason: err}
+				return b, &sink.RejectedError{Reason: err, Final: true}
 			}
 		}
 	}

@@ -61,7 +61,7 @@ func (r *rowEncoder) appendField(b []byte, c *column, m *sink.Message, cell *map
 }
 
 // appendCell appends a scalar, converted to the type of its column. If that fails, it appends NULL and marks
-// the cell unreadable, which is an error only for a required field.
+// the cell unreadable, which is an error unless the field allows it.
 func appendCell(b []byte, c *column, cell *mapping.Cell) (_ []byte, err error) {
 	var v mapping.Value
 	if c.kind == mapping.Time && c.target.kind != "timestamp with time zone" {

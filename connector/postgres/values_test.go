@@ -97,6 +97,11 @@ func commonConversions() []conversion {
 
 func testFieldsTakeTheColumnsType(_ *testing.T, c *connector) {
 	c.more = "map: {fields: {v: payload.v}}"
+	c.converts([]conversion{
+		{"real", `"21.5 C"`, rejected}, {"smallint", `70000`, rejected}, {"integer", `3.5`, rejected}, {"real[]", `["1,234", 3]`, rejected},
+		{"daterange", `"[03.04.2026,)"`, rejected}, {"integer", `null`, "NULL"}, {"integer", `""`, unreadable}, {"integer", `NaN`, unreadable},
+	})
+	c.more = "map: {fields: {v: {from: payload.v, required: false}}}"
 	c.converts(append(commonConversions(), []conversion{
 		{"integer", `3.5`, unreadable},
 		{"integer", `2147483648`, unreadable},

@@ -278,6 +278,35 @@ func TestLongRunOfBadMessagesDoesNotBlock(t *testing.T) {
 	})
 }
 
+func TestFilteredMessagesDoNotKeepAStall(t *testing.T) {
+	for _, final := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newRig(t, 5000, func(batch []Message) error {
+				each := make(Outcomes, len(batch))
+				for i, m := range batch {
+					if isBad(m) {
+						each[i] = &RejectedError{Reason: errors.New("bad value"), Final: final}
+					} else if string(m.Payload) == "normal" {
+						each[i] = ErrFiltered
+					}
+				}
+				return each
+			})
+			odd := numbered("bad", StallThreshold+2)
+			r.publish(odd...)
+			r.run()
+			if stalled := r.rejecting() != ""; stalled == final {
+				t.Errorf("final: %t, stalled: %t", final, stalled)
+			}
+			r.publish(append(slices.Repeat([]string{"normal"}, maxHeld+5000), "high")...)
+			time.Sleep(3 * maxProbeDelay)
+			if r.want([]string{"high"}, odd, len(odd)+maxHeld+5001); r.rejecting() != "" {
+				t.Error("the alarm stays")
+			}
+		})
+	}
+}
+
 func TestRepairIsNoticedBehindABadMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, 100, takesNothing)

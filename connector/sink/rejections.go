@@ -11,6 +11,7 @@ import (
 // rejects every message. So a rejected message is only suspected at first. It moves to the rejected queue
 // when the target accepts a later one, or when a few rejections are followed by silence. After StallThreshold
 // rejections in a row the feed is stalled: messages stay queued, and are retried until one is accepted.
+// A message that the mapping rejects has not reached the target, so it is never suspected.
 
 const (
 	// StallThreshold is the number of consecutive rejections at which the target is assumed to be broken.
@@ -104,7 +105,10 @@ func (f *Feed) rejectOrProbe(ctx context.Context) error {
 			held = append(held, i)
 		}
 	}
-	if !f.run.isStalled() || len(held) == 0 {
+	// Messages that were filtered or set aside wait behind the suspected ones. If they fill the limit, the one that
+	// the target would accept is never read.
+	crowdedOut := len(held) < len(f.unacked)/2 && f.isAtHoldLimit()
+	if !f.run.isStalled() || len(held) == 0 || crowdedOut {
 		for _, i := range held {
 			f.unacked[i].state = rejected
 		}

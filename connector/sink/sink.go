@@ -55,8 +55,8 @@ type Target interface {
 // RejectedError means that the target rejects one of the messages, and would do so again if nothing changes.
 type RejectedError struct {
 	Reason error
-	// Final means that no fix to the target or the connector's definition would help. The message then goes to
-	// the rejected queue, however many before it were rejected.
+	// Final means that the connector itself could not map or encode the message, which says nothing about the
+	// target. The message then goes to the rejected queue, however many before it were rejected.
 	Final bool
 }
 
@@ -138,3 +138,13 @@ func FromQueue(pos session.Pos, m *session.Message, retryClientID string) Messag
 
 // Pos returns the message's position in the queue, which differs from At if it is redelivered.
 func (m *Message) Pos() session.Pos { return m.pos }
+
+// CheckFinite returns an error if the message must be rejected by a target that has no NaN or infinity.
+func (m *Message) CheckFinite() error {
+	for _, row := range m.Rows {
+		if err := row.CheckFinite(); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -132,7 +132,11 @@ func (p *Postgres) columnsAsMapping(section *mapping.Config) *mapping.Config {
 		if path, is := strings.CutPrefix(from, "payload."); is {
 			from = mapping.PayloadPath(strings.Split(path, ".")...)
 		}
-		c.Fields = append(c.Fields, mapping.Field{Name: name, From: from})
+		field := mapping.Field{Name: name, From: from}
+		if name != mapping.TimeField {
+			field.Required = new(false) // The sink decides, after it has let the server try the value.
+		}
+		c.Fields = append(c.Fields, field)
 	}
 	return &c
 }

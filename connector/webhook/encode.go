@@ -40,6 +40,11 @@ func newEncoder(s *spec.Spec, source int64) (e *encoder, err error) {
 
 // encode returns a body and its Content-Type. Any error is caused by one of the messages.
 func (e *encoder) encode(messages []*sink.Message) (content []byte, mediaType string, err error) {
+	for _, m := range messages {
+		if err := m.CheckFinite(); err != nil {
+			return nil, "", err
+		}
+	}
 	switch e.format {
 	case spec.FormatPayload:
 		return messages[0].Payload, payloadType(messages[0]), nil

@@ -26,9 +26,7 @@ type influxEncoder struct {
 	// integers holds the fields of type int. Any other number is written as a float, because the first point
 	// fixes the type of a field, and a sensor that sends 21 may send 21.5 next.
 	integers map[string]bool
-	// sparkplug makes rejections final: it sends only changes, so a broken sensor yields many bad messages.
-	sparkplug bool
-	unqueued  atomic.Int64
+	unqueued atomic.Int64
 
 	escapeKey, escapeString *strings.Replacer
 	// badBackslash matches a backslash that InfluxDB would read as an escape, however it is written.
@@ -40,7 +38,6 @@ func newInfluxEncoder(s *spec.Spec) *influxEncoder {
 	p := &influxEncoder{
 		measurement: strings.NewReplacer(",", `\,`, " ", `\ `).Replace(cmp.Or(in.Measurement, s.Name)),
 		tags:        slices.Sorted(slices.Values(in.Tags)),
-		sparkplug:   s.Map != nil && s.Map.Sparkplug,
 		integers:    map[string]bool{},
 		// The protocol has no escape for a line break, which would begin another point.
 		escapeKey:    strings.NewReplacer(",", `\,`, " ", `\ `, "=", `\=`, "\n", `\n`, "\r", `\r`),
@@ -100,7 +97,7 @@ func (p *influxEncoder) appendLines(b []byte, m *sink.Message) ([]byte, error) {
 	for _, row := range m.Rows {
 		for i := range row {
 			if problem := row[i].Problem(); problem != nil {
-				return nil, &sink.RejectedError{Reason: fmt.Errorf("no field has a value for InfluxDB: %w", problem), Final: p.sparkplug}
+				return nil, fmt.Errorf("no field has a value for InfluxDB: %w", problem)
 			}
 		}
 	}
@@ -178,7 +175,7 @@ func (p *influxEncoder) encodeValue(c *mapping.Cell) (string, error) {
 			return "", err
 		}
 		if f := v.Float(); math.IsNaN(f) || math.IsInf(f, 0) {
-			return "", c.MarkUnreadable(errors.New("InfluxDB stores only finite numbers"))
+			return "", nil // The field allows it, or Message.CheckFinite would have failed.
 		}
 		return strconv.FormatFloat(v.Float(), 'g', -1, 64), nil
 	case kind == mapping.Bytes:

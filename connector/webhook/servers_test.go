@@ -97,7 +97,7 @@ func TestInfluxDB(t *testing.T) {
 		_ = check(t, "{sparkplug: true}", "{measurement: twice, "+tags+"}", "d", pairs, "SELECT value FROM twice WHERE metric = 'b'", `["2025-12-27T08:00:00Z",5]`)
 		_ = check(t, "{sparkplug: true}", "{measurement: untagged}", "r", pairs, "")
 		_ = check(t, "{sparkplug: true, fields: {v: item.misspelt}}", "{measurement: misspelt}", "r", pairs, "")
-		err := check(t, "{sparkplug: true}", "{"+tags+"}", "r", []string{topic, string(sp.Payload(1766822400000, metric("a", sp.Long(1<<40))))}, "")
+		err := check(t, "{sparkplug: true, fields: {v: {from: item.number, required: false}}}", "{}", "r", []string{topic, string(sp.Payload(1766822400000, metric("a", sp.Long(1<<40))))}, "")
 		if each, _ := errors.AsType[sink.Outcomes](err); len(each) != 1 {
 			t.Error(err)
 		} else if unfit, is := errors.AsType[*sink.RejectedError](each[0]); !is || !unfit.Final {

@@ -147,10 +147,8 @@ func (h *Hook) send(ctx context.Context, messages []*sink.Message) error {
 // newRequest builds the HTTP request for messages, or returns a *sink.RejectedError if encoding fails.
 func (h *Hook) newRequest(ctx context.Context, messages []*sink.Message) (*http.Request, error) {
 	content, kind, err := h.encoder.encode(messages)
-	if unfit, is := errors.AsType[*sink.RejectedError](err); is {
-		return nil, unfit
-	} else if err != nil {
-		return nil, &sink.RejectedError{Reason: err}
+	if err != nil {
+		return nil, &sink.RejectedError{Reason: err, Final: true}
 	}
 	req, err := http.NewRequestWithContext(ctx, cmp.Or(h.spec.Method, http.MethodPost), h.spec.URL+h.spec.Secrets.Path, bytes.NewReader(content))
 	if err != nil {

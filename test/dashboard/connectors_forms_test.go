@@ -120,7 +120,7 @@ func connectorPostgres(c *cluster, b *browser) {
 	b.click("Test")
 	b.see(".trial .critical", "The server refuses the login")
 
-	const payload = `{"sim":89860012345678901234,"values":[{"t":"21,5"},{"t":"hot"}]}`
+	const payload = `{"sim":89860012345678901234,"values":[{"t":"21,5"},{"t":""}]}`
 	admin := c.api(c.token("admin"))
 	c.t.Cleanup(func() { admin.want(200, c.nodes[0], "DELETE", "retained/cn-pg/m7/readings", "") })
 	admin.want(200, c.nodes[0], "POST", "publish", `{"topic":"cn-pg/m7/readings","qos":1,"retain":true,"text":`+js(payload)+`}`)
@@ -128,7 +128,7 @@ func connectorPostgres(c *cluster, b *browser) {
 	b.click("Test with a recent message")
 	b.see(".trial .ok", "The login to PostgreSQL")
 	b.see(".trial .ok", "The table does not exist yet, and will be created.")
-	b.see(".trial .warning", `1 value of celsius cannot be read. "hot": It is not a number.`)
+	b.see(".trial .warning", `1 value of celsius cannot be read. "": It is not a number.`)
 	b.manageColumn("machine", "m7", "m7")
 	b.manageColumn("celsius", "21.5", "null")
 	b.manageColumn("40001", "89860012345678901234", "89860012345678901234")

@@ -171,7 +171,7 @@ func connectorSeed(c *cluster) {
 	c.t.Cleanup(hook.Close)
 	c.connectorSet("cnp-erp", "from: [cnp-erp/#]\nwebhook: {url: '"+hook.URL+"/in', token_file: secret, header_files: {X-Api-Key: secret}, reject: [409]}")
 	c.connectorSet("cnp-historian", "from: ["+js("cnp-plant/+/readings")+", "+js("cnp-plant/"+markup)+`]
-map: {each: payload.values, fields: {machine: topic.2, celsius: item.t float, note: payload.note, time: {from: item.ts, unit: ms, required: false}}}
+map: {each: payload.values, fields: {machine: topic.2, celsius: {from: item.t, type: float, required: false}, note: payload.note, time: {from: item.ts, unit: ms, required: false}}}
 postgres: {url: 'postgres://mqcluster@`+setup.FreeAddress(c.t)+"/plant', password_file: secret, table: readings}")
 	c.managePublish("cnp-erp/"+markup, markup)
 }

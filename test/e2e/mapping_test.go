@@ -37,9 +37,9 @@ map:
   fields:
     time: {from: item.ts, format: "%s", zone: Europe/Berlin}
     machine: topic.2
-    PM2.5: item["PM2.5"]
+    PM2.5: {from: 'item["PM2.5"]', required: false}
     "on": item.state
-    n: item.v[0]
+    n: {from: 'item.v[0]', required: false}
 %s`
 	c.SetConnector("map", file, "02.01.2006 15:04:05", d.section(d.address, "own"))
 	p := n.Connect(harness.Clean("pub"))
@@ -97,7 +97,8 @@ func TestMappingDryRun(t *testing.T) {
 		want  []string
 	}{
 		{table + ` --topic plant/a --message {"t":"21,46"} --property unit=K`, true, []string{`{"t":21.46,"unit":"K"}`, `"t":21.5,`, "Nothing was changed"}},
-		{fresh + ` --topic plant/a --message-file ` + c.File("bom.json", "\xef\xbb\xbf{\"t\":\"1,234\"}\x00"), true, []string{`1 of t, such as "1,234"`, "will be created"}},
+		{fresh + ` --topic plant/a --message-file ` + c.File("bom.json", "\xef\xbb\xbf{\"t\":\"1,234\"}\x00"), false, []string{"would be rejected", `t: "1,234"`}},
+		{fresh + ` --topic plant/a --message {"t":""}`, true, []string{"1 of t", "will be created"}},
 		{table + ` --topic plant/test`, true, []string{"filtered"}},
 		{table + ` --topic plant/a --message {"t":500}`, false, []string{`{"t":500,`, "would be rejected", "r_t_check"}},
 		{table + ` --topic plant/a --message t=1`, false, []string{"would be rejected", "not JSON"}},

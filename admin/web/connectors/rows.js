@@ -103,7 +103,7 @@ const fieldTypes = [
 function fieldOptions(present) {
   const automatic = ['', t('Automatic')];
   const controls = {
-    required: select('field.required', [automatic, ['true', t('Reject the message')], ['false', t('Write null')]], String(present.required)),
+    required: select('field.required', [['', t('Reject if unreadable')], ['true', t('Reject the message')], ['false', t('Write null')]], String(present.required)),
     decimal: select('field.decimal', [automatic, ['.', '21.5'], [',', '21,5']], present.decimal),
     unit: select('field.unit', [automatic, ...['s', 'ms', 'us', 'ns'].map(unit => [unit, unit])], present.unit?.replace('µ', 'u')),
     format: input('field.format', { value: present.format, placeholder: '02.01.2006 15:04:05' }),

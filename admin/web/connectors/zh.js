@@ -274,6 +274,7 @@ export const { t, tn, tx } = catalogue({
   'Write null': '写入空值',
   'Options': '选项',
   'If missing or unreadable': '缺失或无法解析时',
+  'Reject if unreadable': '无法解析时拒绝消息',
   'Decimal separator': '小数点符号',
   'Unit of an epoch time': '时间戳单位',
   'Time format': '时间格式',
