@@ -49,6 +49,8 @@ type Survivor struct {
 	Ticket string `json:"ticket"`
 	// Damage says what is wrong with the Raft log. A recovery loses the entries after LastIndex.
 	Damage string `json:"damage,omitempty"`
+	// LostPayloads are the queued messages that a recovery deletes, because their payloads were only in the damaged log.
+	LostPayloads fsm.LostPayloads `json:"lost_payloads,omitzero"`
 	// IdentityDamage says what is wrong with node.json or the certificate, in a single-node cluster.
 	IdentityDamage string `json:"identity_damage,omitempty"`
 	// Discard is set if the recovery deletes the end of the Raft log; see PlanDiscard.

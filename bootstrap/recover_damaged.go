@@ -85,6 +85,9 @@ func (s *Survivor) inspectLog(dir datadir.Dir, state fsm.Summary) error {
 	for _, m := range state.Members {
 		s.Servers = append(s.Servers, consensus.Server{Node: m.Node, Store: m.Store, Address: m.Address, Voter: m.Voter})
 	}
+	if s.LostPayloads, err = fsm.InspectLostPayloads(dir.State(), consensus.LogReader(dir.Raft())); err != nil {
+		return fmt.Errorf("look for queued messages whose payloads are lost: %w", err)
+	}
 	return nil
 }
 

@@ -245,7 +245,10 @@ func readSummary(db pebble.Reader) (s Summary, err error) {
 
 // Inspect returns the Summary of the state in dir without changing it, or an empty one if there is no state.
 // The node must be stopped.
-func Inspect(_ context.Context, dir string) (s Summary, err error) {
+func Inspect(_ context.Context, dir string) (Summary, error) { return readStopped(dir, readSummary) }
+
+// readStopped opens the state of a stopped node read-only for read. Without a state it returns the zero T.
+func readStopped[T any](dir string, read func(pebble.Reader) (T, error)) (s T, err error) {
 	current, err := os.ReadFile(filepath.Join(dir, currentFile))
 	if errors.Is(err, os.ErrNotExist) {
 		return s, nil
@@ -262,7 +265,7 @@ func Inspect(_ context.Context, dir string) (s Summary, err error) {
 		return s, fmt.Errorf("open the state: %w", err)
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
-	return readSummary(db)
+	return read(db)
 }
 
 // discardLogger is a pebble.Logger that prints nothing, and panics on a fatal error.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"sync"
 	"testing"
@@ -311,6 +312,42 @@ func TestLostPayloads(t *testing.T) {
 	equal(t, "faults", digestOf(t, r.store).Faults, nil)
 	if waiting, _, err := r.store.Waiting("one", 10); err != nil || waiting != 2 {
 		t.Errorf("%d messages wait, want 2 (%v)", waiting, err)
+	}
+}
+
+func TestLostPayloadsAreListed(t *testing.T) {
+	r := newReferringTape(t, Level, Config{KeepDead: true})
+	for n := range 3 {
+		r.sendPicture("one", n)
+	}
+	n := len(r.logs)
+	second := session.At(r.logs[n-2].Index, 0)
+	_, epoch := r.connect("a", &logpb.Claim{Client: "one", Expiry: 100})
+	r.release("a", &logpb.Release{Client: "one", Epoch: epoch, Cursor: uint64(second - 1)})
+	find := func(logs []*raft.Log) LostPayloads {
+		lost, err := findLostPayloads(r.store.gen.Load().db, memoryLog{logs: logs}.open)
+		require.NoError(t, err)
+		return lost
+	}
+	equal(t, "with the whole log", []int{find(r.logs).Messages}, []int{0})
+	// The first picture is acknowledged, and the third can be read.
+	lost := find(r.logs[n-1:])
+	if lost.Messages != 1 || lost.Bytes < minReferencedPayload {
+		t.Errorf("%d messages of %d bytes are lost", lost.Messages, lost.Bytes)
+	}
+	want := []LostPayload{
+		{Position: Offset{Pos: second}.String(), Topic: "one", Publisher: "pub", Bytes: uint32(lost.Bytes), Queues: []string{"one"}},
+	}
+	if !reflect.DeepEqual(lost.Oldest, want) {
+		t.Errorf("got %+v, want %+v", lost.Oldest, want)
+	}
+
+	var many LostPayloads
+	for range maxLostListed + 1 {
+		many.add(second, new(logpb.Message), 2, make([]string, maxLostQueues+1))
+	}
+	if m := many.Oldest[0]; many.Messages != maxLostListed+1 || len(many.Oldest) != maxLostListed || len(m.Queues) != maxLostQueues || !m.MoreQueues {
+		t.Errorf("%d of %d messages are listed, such as %+v", len(many.Oldest), many.Messages, m)
 	}
 }
 

@@ -118,9 +118,10 @@ func TestDamagedPayloadOfASingleNode(t *testing.T) {
 	damagePayload(n, messages.payload(lost, pictureSize))
 	_, err := n.Command("", "run", "--data-dir", n.Dir)
 	harness.Says(t, fmt.Sprint(err), "segment-", "mqcluster recover")
+	harness.Says(t, n.CLI("recover", "--inspect"), "payloads were only in the Raft log: 1 ", messages.topic(lost), "queued for ")
 	var report bytes.Buffer
 	setup.Must(t, harness.Execute(t.Context(), t, "", nil, "", &report, &report, []string{"recover", "--yes", "--data-dir", n.Dir}))
-	harness.Says(t, report.String(), "deleted a queued message", "topic="+messages.topic(lost))
+	harness.Says(t, report.String(), "deleted a queued message", "topic="+messages.topic(lost), "as listed above: 1 ")
 	n.Restart()
 	s := n.ConnectWhenServing(messages.session(ledgerSessions - 1))
 	defer s.Disconnect(0)

@@ -15,6 +15,7 @@ import (
 	"github.com/mqcluster/mqcluster/bootstrap"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/config"
+	"github.com/mqcluster/mqcluster/fsm"
 )
 
 func (a *App) recoverCommand() *cobra.Command {
@@ -139,6 +140,9 @@ func (a *App) recoverNode(ctx context.Context, cfg *config.Loaded, inspected *bo
 	}
 	survivor, err := bootstrap.Recover(ctx, own, before, a.errorLogger())
 	return out.Show(survivor, err, func() {
+		if lost := survivor.LostPayloads; lost.Messages > 0 {
+			fmt.Fprintf(a.Out, "\nQueued messages that were deleted, as listed above: %d (%s)\n", lost.Messages, cli.SizeText(lost.Bytes))
+		}
 		fmt.Fprintf(a.Out, "\nnode %s is now the only member. Start it:\n  %s\n", survivor.Node, startCommandLine(cfg))
 		if flags {
 			fmt.Fprintf(a.Out, "Use the flags and environment variables that it had before, including node.id %s.\n", survivor.Node)
@@ -211,6 +215,7 @@ func (a *App) printSurvivor(s *bootstrap.Survivor) {
 	case s.Damage != "":
 		fmt.Fprintf(a.Out, "This node's Raft log is damaged: %s.\nA recovery continues from entry %d and loses anything that was acknowledged later.\n"+
 			"If the node was stopped cleanly, that is nothing.\n", cli.Printable(s.Damage), s.LastIndex)
+		a.printLostPayloads(s.LostPayloads)
 	case s.LostEntries != nil:
 		fmt.Fprintf(a.Out, "The other nodes have lost the committed entries %d to %d, which this node has. A recovery keeps\n"+
 			"them, and loses everything that the other nodes have acknowledged since. Their positions\ncannot be compared with this one.\n", s.LostEntries.First, s.LostEntries.Last)
@@ -232,6 +237,24 @@ func (a *App) printSurvivor(s *bootstrap.Survivor) {
 	}
 	if len(s.Lost) > 0 {
 		fmt.Fprintln(a.Out, "Compare the positions of all survivors (recover --inspect) before you continue.")
+	}
+}
+
+// printLostPayloads lists the queued messages that a recovery deletes, if there are any.
+func (a *App) printLostPayloads(lost fsm.LostPayloads) {
+	if lost.Messages == 0 {
+		return
+	}
+	fmt.Fprintf(a.Out, "It also deletes queued messages whose payloads were only in the Raft log: %d (%s)\n", lost.Messages, cli.SizeText(lost.Bytes))
+	for _, m := range lost.Oldest {
+		queues := strings.Join(m.Queues, ", ")
+		if m.MoreQueues {
+			queues += " and others"
+		}
+		fmt.Fprintf(a.Out, "  %s  %s  %s, queued for %s\n", m.Position, cli.Printable(m.Topic), cli.SizeText(uint64(m.Bytes)), cli.Printable(queues))
+	}
+	if more := lost.Messages - len(lost.Oldest); more > 0 {
+		fmt.Fprintf(a.Out, "  and %d more, which the recovery logs as it deletes them\n", more)
 	}
 }
 
