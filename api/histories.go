@@ -88,13 +88,13 @@ type HistoryFilter struct {
 	Since  time.Time `json:"since"` // when recording of this filter began
 }
 
-// HistoryGap is a period whose records are lost.
+// HistoryGap is a period whose records are lost, or in which messages were not recorded.
 type HistoryGap struct {
 	Kind    string    `json:"kind"`    // what is missing, one of: messages or receipts
 	From    time.Time `json:"from"`    // the start of the period
 	To      time.Time `json:"to"`      // the end of the period
 	Records uint64    `json:"records"` // the number of lost records; 0 if it is unknown
-	Reason  string    `json:"reason"`  // one of: stalled, lost, disk_full, not_restored, after_backup or after_recovery
+	Reason  string    `json:"reason"`  // one of: stalled, lost, disk_full, not_restored, after_backup, after_recovery, storage_full or not_committed
 	Detail  string    `json:"detail"`  // the reason in words
 }
 

@@ -23,19 +23,23 @@ type RecordedPage struct {
 	Next   string `json:"next,omitempty"`
 	Follow string `json:"follow,omitempty"` // on the last page: cursor for the messages that are recorded later
 	Gap    bool   `json:"gap,omitempty"`    // on the last page: true if messages may be missing after the last one
+	// The reason of that gap, as in the gaps of a history; absent if the messages were trimmed or the reason is unknown.
+	GapReason string `json:"gap_reason,omitempty"`
 }
 
 // RecordedMessage is a message of a history.
 type RecordedMessage struct {
-	Time      time.Time `json:"time"`          // when the cluster accepted the message
-	Offset    string    `json:"offset"`        // identifies the message, as in $history topics
-	Gap       bool      `json:"gap,omitempty"` // messages may be missing before this one
-	Topic     string    `json:"topic"`
-	Payload   []byte    `json:"payload"`
-	QoS       int       `json:"qos"`
-	Retain    bool      `json:"retain,omitempty"`
-	Publisher string    `json:"publisher,omitempty"`
-	User      string    `json:"user,omitempty"` // the user name of the publisher
+	Time   time.Time `json:"time"`          // when the cluster accepted the message
+	Offset string    `json:"offset"`        // identifies the message, as in $history topics
+	Gap    bool      `json:"gap,omitempty"` // messages may be missing before this one
+	// The reason of that gap, as in the gaps of a history; absent if the messages were trimmed or the reason is unknown.
+	GapReason string `json:"gap_reason,omitempty"`
+	Topic     string `json:"topic"`
+	Payload   []byte `json:"payload"`
+	QoS       int    `json:"qos"`
+	Retain    bool   `json:"retain,omitempty"`
+	Publisher string `json:"publisher,omitempty"`
+	User      string `json:"user,omitempty"` // the user name of the publisher
 
 	ContentType     string         `json:"content_type,omitempty"`
 	ResponseTopic   string         `json:"response_topic,omitempty"`

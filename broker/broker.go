@@ -54,6 +54,9 @@ type Deps struct {
 	// DiskLow reports whether disk space is so low that messages which need storing are refused. nil means
 	// never. It must be cheap.
 	DiskLow func() bool
+	// OnUnrecorded is told of a QoS 0 message that should have gone through the Raft log and has not, so that a history
+	// can show a gap. It may be nil, and must not block.
+	OnUnrecorded func(topic string, why fsm.GapReason)
 	// IsLate reports whether the node is so much slower than the others that new clients should go there. LacksChange
 	// reports whether it knows of a change that it has not applied, and must be cheap. For both, nil means never.
 	IsLate, LacksChange func() bool
@@ -189,6 +192,9 @@ func Open(ctx context.Context, cfg Config, deps Deps) (*Broker, error) {
 	if deps.RetainedFull == nil {
 		deps.RetainedFull = func() bool { return false }
 	}
+	if deps.OnUnrecorded == nil {
+		deps.OnUnrecorded = func(string, fsm.GapReason) {}
+	}
 	if deps.NoMemoryFor == nil {
 		deps.NoMemoryFor = func(string) bool { return false }
 	}
@@ -280,8 +286,8 @@ func (b *Broker) Apply(ev fsm.Event) {
 		if ev.Recorded != 0 {
 			b.historySubs.offer(&ev)
 		}
-	case fsm.EventHistoryRemoved:
-		b.historySubs.onHistoryRemoved(ev.Pos)
+	case fsm.EventHistoryGap:
+		b.historySubs.onHistoryGap(ev.Pos)
 	case fsm.EventEnded:
 		b.onSessionLost(ev)
 	case fsm.EventAssigned:

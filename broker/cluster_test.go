@@ -98,6 +98,7 @@ type node struct {
 	claimError        atomic.Pointer[error] // if set, every claim fails with it
 	held              *held                 // items that are kept from the log
 	diskLow           atomic.Bool
+	unrecorded        sync.Map // topic -> fsm.GapReason
 	retainedFull      atomic.Bool
 	heavyUser         atomic.Pointer[string] // the user who is refused more memory
 	ended             atomic.Pointer[string] // the client ID whose access has ended
@@ -160,7 +161,8 @@ func newCluster(t testing.TB, size int, cfg Config) *cluster {
 		n.broker, err = Open(t.Context(), cfg, Deps{
 			Log: n, Routes: (*testRoutes)(n), Auth: (*testAuth)(n), NodeID: n.id, ClusterTime: n.store.Stamp, DiskLow: n.diskLow.Load, EndForTakeover: c.endForTakeover,
 			RetainedFull: n.retainedFull.Load, History: &n.history, Logger: slog.New(slog.NewTextHandler(&n.serverLog, nil)),
-			Receipts: n.store.ReceiptFilters, SeparateCopies: n.store.SeparateCopies,
+			OnUnrecorded: func(topic string, why fsm.GapReason) { n.unrecorded.Store(topic, why) },
+			Receipts:     n.store.ReceiptFilters, SeparateCopies: n.store.SeparateCopies,
 			Tenants: n.store.Tenants, OwnerOf: testOwnerOf, TenantOfName: func(string) string { return "" },
 			CheckTenantClient: n.store.CheckTenantClient, OnTenantQuota: func(string, string) {},
 			NoMemoryFor: func(user string) bool { u := n.heavyUser.Load(); return u != nil && *u == user },

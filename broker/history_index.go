@@ -85,20 +85,20 @@ func (p *historyReplay) offer(r playback.Record) {
 		p.live = false
 		pl.startReading()
 	default:
-		r.Gap, p.head = p.head.Gap, playback.Cursor{After: r.Pos}
+		r.Gap, r.GapReason, p.head = p.head.Gap, p.head.GapReason, playback.Cursor{After: r.Pos}
 		p.pushReady(r)
 		pl.conn.updateBacklog()
 		pl.conn.wakeWriter()
 	}
 }
 
-// onHistoryRemoved makes every replay read the history again up to the position of the removal, so that the
-// affected ones detect their gap. It runs on the apply goroutine.
-func (s *replayIndex) onHistoryRemoved(removal session.Pos) {
+// onHistoryGap makes every replay read the history again up to the position of a removal or a skip, so
+// that the affected ones detect their gap. It runs on the apply goroutine.
+func (s *replayIndex) onHistoryGap(at session.Pos) {
 	for _, p := range s.list() {
 		p.owner.cond.L.Lock()
 		p.skipUnmatched()
-		p.live, p.latest = false, removal
+		p.live, p.latest = false, at
 		p.owner.startReading()
 		p.owner.cond.L.Unlock()
 	}

@@ -270,9 +270,9 @@ func (p *historyReplay) enqueueNext(w replayWriter, window int) bool {
 			return true
 		}
 		if gap := r.Gap || lost; gap && p.ready.len() > 0 {
-			p.ready.at(0).Gap = true
+			p.ready.at(0).Gap, p.ready.at(0).GapReason = true, r.GapReason
 		} else if gap {
-			p.head.Gap = true
+			p.head.Gap, p.head.GapReason = true, r.GapReason
 		}
 		p.scheduleProgress()
 	}
@@ -293,7 +293,7 @@ func (p *historyReplay) newOutMessage(w replayWriter, r *playback.Record) (m out
 	}
 	// This is a new message: it does not expire, and its acknowledgement is no receipt for the original.
 	msg := session.Message{
-		Topic: topic, Payload: orig.Payload, Properties: orig.Properties, QoS: p.QoS, Publisher: orig.Publisher,
+		Topic: topic, Payload: orig.Payload, Properties: r.Properties(), QoS: p.QoS, Publisher: orig.Publisher,
 	}
 	var ids []uint32
 	if p.ID != 0 {

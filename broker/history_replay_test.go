@@ -38,7 +38,7 @@ func (h *testHistory) observe(evs []fsm.Event) {
 	for i := range evs {
 		if ev := &evs[i]; ev.Recorded != 0 {
 			h.records = append(h.records, playback.Record{Offset: playback.Offset{Millis: ev.Time, Pos: ev.Pos}, Message: ev.Message})
-		} else if ev.Kind == fsm.EventHistoryRemoved {
+		} else if ev.Kind == fsm.EventHistoryGap {
 			h.removal = ev.Pos
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
@@ -59,9 +60,13 @@ func (c *client) handlePublish(frame []byte) error {
 		}
 	}
 	traced := c.b.traces.Load() != nil && c.tracePublish(StepAccepted, t.Name, &p, "")
-	if p.QoS > 0 || p.Retain || (c.b.deps.Log.Queues(t.Name) || c.takesDetour(t)) && !c.b.deps.DiskLow() {
+	wantsLog := p.QoS > 0 || p.Retain || c.b.deps.Log.Queues(t.Name) || c.takesDetour(t)
+	if p.QoS > 0 || p.Retain || wantsLog && !c.b.deps.DiskLow() {
 		c.in.mixesPaths, c.in.loggedAt = true, c.b.tick.Load()
 	} else if !c.mustFollowLog() {
+		if wantsLog {
+			c.b.deps.OnUnrecorded(t.Name, fsm.GapStorageFull)
+		}
 		c.tenant.countPublished(p.Payload)
 		c.in.batch.add(c, t, &p)
 		c.observeReceiveLatency()

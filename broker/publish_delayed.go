@@ -35,6 +35,7 @@ func (c *client) handleDelayedPublish(t *cachedTopic, p *codec.PublishPacket) er
 	deps := &c.b.deps
 	if p.QoS == 0 && deps.DiskLow() {
 		c.countDroppedIn(dropDiskFull)
+		deps.OnUnrecorded(target, fsm.GapStorageFull)
 		return nil
 	}
 	if deps.DiskLow() || p.Retain && c.lacksRetainedRoom(target, p) {

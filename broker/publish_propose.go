@@ -130,6 +130,7 @@ func (s *publishProposal) onResult(r fsm.Result) {
 	if qos == 0 {
 		if r.Err != nil {
 			c.countDroppedIn(dropUnproposed)
+			c.b.deps.OnUnrecorded(topic, fsm.GapNotCommitted)
 		}
 		return
 	}

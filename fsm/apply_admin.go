@@ -67,7 +67,7 @@ func (a *applier) applyAdminCommand(it *logpb.Item, r *Result) error {
 	case *logpb.Item_HistoryTrim:
 		r.Err = a.histories.applyHistoryTrim(k.HistoryTrim)
 	case *logpb.Item_HistoryGap:
-		r.Err = a.histories.applyHistoryGap(k.HistoryGap)
+		r.Err = a.histories.applyHistoryGap(k.HistoryGap, r.Pos)
 	case *logpb.Item_DeviceForget:
 		r.Err = a.devices.applyDeviceForget(k.DeviceForget)
 	case *logpb.Item_DeviceKeep:

@@ -102,8 +102,8 @@ const (
 	EventRestored
 	// EventNode (Pos) reports this node's own NodeUp or NodeDown. Pos is the new incarnation, or 0 if it is down.
 	EventNode
-	// EventHistoryRemoved (Pos) reports that a history was removed.
-	EventHistoryRemoved
+	// EventHistoryGap (Pos) reports that a history was removed or has skipped messages, which its readers must learn.
+	EventHistoryGap
 	// EventShareDropped (Client, Number) reports that messages of a share group were deleted with a subscription or
 	// a session. Client is the group's filter.
 	EventShareDropped
@@ -116,6 +116,15 @@ const (
 	EventShareFailed
 	// EventShareRefused is like EventShareFailed, for a message that gets no further attempt.
 	EventShareRefused
+	// EventSessionEnded and EventUnsubscribed (Client, Number) report that unacknowledged messages were deleted with a
+	// session or a subscription.
+	EventSessionEnded
+	EventUnsubscribed
+	// EventRetainedExpired (Number) reports that retained messages have reached their expiry time.
+	EventRetainedExpired
+	// EventWillDenied (Client, Message) reports that a will was dropped because its client has lost access. Message
+	// has only the topic.
+	EventWillDenied
 	// EventSetting reports that a cluster setting was stored or removed.
 	EventSetting
 )

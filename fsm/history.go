@@ -360,7 +360,7 @@ type removedHistory struct {
 	filters []HistoryFilter
 }
 
-// recordHistoryRemoval stores the filters of h as a removedHistory, and emits EventHistoryRemoved.
+// recordHistoryRemoval stores the filters of h as a removedHistory, and emits EventHistoryGap.
 func (ht *historyTable) recordHistoryRemoval(h *History) {
 	at := session.At(ht.index, ht.posOffset)
 	rec := &logpb.History{Id: uint64(h.Messages >> 1), Version: uint64(at)}
@@ -372,7 +372,7 @@ func (ht *historyTable) recordHistoryRemoval(h *History) {
 		ht.batch.del(streamKeyPrefix(keyRemoval, ht.streams.removals[0].id))
 		ht.streams.removals = ht.streams.removals[1:]
 	}
-	ht.batch.emit(Event{Kind: EventHistoryRemoved, Pos: at})
+	ht.batch.emit(Event{Kind: EventHistoryGap, Pos: at})
 }
 
 // addRemovedHistory adds rec to a sorted copy of streams.removals, because catalogues share the old slice.

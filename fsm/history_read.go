@@ -215,8 +215,9 @@ type StreamRecord struct {
 	Record
 	Stream StreamID
 	// Gap means that matching records may be missing between the previous record, or the start of
-	// the page, and this one.
-	Gap bool
+	// the page, and this one. GapReason is 0 if they were trimmed or have expired.
+	Gap       bool
+	GapReason GapReason
 }
 
 // StreamPage is one page of the results of a StreamQuery. The work for one page is bounded.
@@ -226,7 +227,8 @@ type StreamPage struct {
 	// Next is how far the query has read, including records that did not match.
 	Next Offset
 	// Gap means that records may be missing between the last of Records and Next.
-	Gap bool
+	Gap       bool
+	GapReason GapReason
 	// Done means that the query currently has no more records to read.
 	Done bool
 	// Waiting means that the next segment is not on this node yet, and is being fetched.

@@ -310,8 +310,11 @@ func (ht *historyTable) applyHistorySeal(c *logpb.HistorySeal) error {
 	return nil
 }
 
-func (ht *historyTable) applyHistoryGap(c *logpb.HistoryGap) error {
+func (ht *historyTable) applyHistoryGap(c *logpb.HistoryGap, at session.Pos) error {
 	s := ht.streams.byID[StreamID(c.Stream)]
+	if c.Skipped != 0 {
+		return ht.recordSkip(s, c, at)
+	}
 	i := s.findSegment(c.First, c.Last)
 	if i < 0 || s.Segments[i].State == SegmentGap {
 		return errSegmentGone()

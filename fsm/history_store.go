@@ -242,8 +242,14 @@ func (ht *historyTable) loadStream(k string, r *logpb.Stream) {
 }
 
 func (ht *historyTable) loadSegment(k string, r *logpb.Segment) {
-	if s := ht.streams.byID[streamIDFromKey([]byte(k))]; s != nil {
-		s.Segments = append(s.Segments, segmentFromProto(s.ID, r))
+	s := ht.streams.byID[streamIDFromKey([]byte(k))]
+	if s == nil {
+		return
+	}
+	if seg := segmentFromProto(s.ID, r); seg.Gap.isSkip() {
+		s.Skips = append(s.Skips, seg)
+	} else {
+		s.Segments = append(s.Segments, seg)
 	}
 }
 

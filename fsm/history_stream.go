@@ -86,6 +86,8 @@ const (
 	GapNotRestored
 	GapAfterBackup   // marks a restore; the number of missing records is unknown
 	GapAfterRecovery // the same for a recovery from one node
+	GapStorageFull
+	GapNotCommitted
 )
 
 // IsMarker reports whether the gap marks a restore or a recovery. Such a gap has no known records: an unknown
@@ -94,7 +96,17 @@ func (r GapReason) IsMarker() bool { return r == GapAfterBackup || r == GapAfter
 
 // String returns the name used in metrics and in the API.
 func (r GapReason) String() string {
-	return enumName(r, "stalled", "lost", "disk_full", "not_restored", "after_backup", "after_recovery")
+	return enumName(r, "stalled", "lost", "disk_full", "not_restored", "after_backup", "after_recovery", "storage_full", "not_committed")
+}
+
+// ParseGapReason is the reverse of String. It returns 0 for an unknown name.
+func ParseGapReason(name string) GapReason {
+	for r := GapStalled; r <= GapNotCommitted; r++ {
+		if r.String() == name {
+			return r
+		}
+	}
+	return 0
 }
 
 // Describe explains the reason to an operator.
@@ -105,7 +117,9 @@ func (r GapReason) Describe() string {
 		"the segment was deleted to free disk space",
 		"the cluster was restored without the segment file",
 		"the cluster was restored, so records made after the backup are missing",
-		"the cluster was recovered from one node, so records that had not reached that node are missing")
+		"the cluster was recovered from one node, so records that had not reached that node are missing",
+		"QoS 0 messages were not recorded because the cluster was short of storage",
+		"QoS 0 messages were not recorded because their node could not write to the Raft log")
 }
 
 // Segment describes a run of consecutive records of a stream. It does not contain the records.
@@ -152,8 +166,10 @@ type Stream struct {
 	Segments []*Segment
 	// Head is the open segment. It is empty if its Count is 0.
 	Head Segment
+	// Skips are the periods in which messages were not recorded, sorted by Last. They can overlap segments.
+	Skips []*Segment
 
-	// Last is the newest record ever appended.
+	// Last is the newest record ever appended, or the end of a newer gap.
 	Last     Offset
 	LastTime int64
 	// Trimmed is the newest record dropped from the front. A reader whose cursor is before it has
@@ -166,7 +182,7 @@ type Stream struct {
 	UnwatchedTime int64
 
 	Count, Bytes   uint64 // currently kept
-	Appended, Lost uint64 // records since the stream was created: all, and those that became gaps
+	Appended, Lost uint64 // records since the stream was created: all, and those that became gaps or were skipped
 }
 
 // Len returns the number of segments, including the head unless it is empty.

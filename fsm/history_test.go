@@ -543,6 +543,7 @@ func goldenHistory(r *tape) {
 	r.mustApply(SealItem(segments[3], []byte("digest"), 700))
 	r.mustApply(GapItem(segments[3], GapLost))
 	r.mustApply(GapItem(segments[4], GapLost))
+	r.mustApply(r.skipItem(id, GapStorageFull, 3))
 	put.Filters, put.Version = put.Filters[:1], nil
 	r.defineHistory(put)
 	r.mustApply(operatorMessage("plant/1", "in the head"))

@@ -60,6 +60,10 @@ func LevelOf(item *logpb.Item) uint32 {
 		if kind := k.CertPut.GetKind(); kind == CertKindNode || kind == CertKindListener {
 			return 0
 		}
+	case *logpb.Item_HistoryGap:
+		if k.HistoryGap.GetSkipped() != 0 {
+			return LevelV070
+		}
 	case *logpb.Item_Progress:
 		if proto.Size(k.Progress) == 0 {
 			return 0

@@ -126,6 +126,7 @@ func (a *applier) deleteExpiredRetained() (next int64, err error) {
 			a.expiries = map[string]int64{}
 		}
 		a.expiries[string(r)] = 0
+		a.emit(Event{Kind: EventRetainedExpired, Number: 1})
 	}
 	return 0, nil
 }

@@ -110,6 +110,7 @@ func (a *applier) endSession(s *sess) {
 		a.clearRetainedPresence(s)
 	}
 	subs := s.subList()
+	reportDeletedQueue(a, EventSessionEnded, s, subs)
 	a.setOwner(s, nil)
 	a.setSubs(s, subSet{})
 	for _, n := range subs {

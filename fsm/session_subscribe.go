@@ -71,6 +71,7 @@ func (a *applier) removeSubscriptions(s *sess, filters []string, r *Result) {
 			a.putSubscription(s, &n)
 			a.scheduleReassign(n.filter.group)
 		default:
+			reportDeletedQueue(a, EventUnsubscribed, s, []*sub{old})
 			a.removeSubscription(edit, old)
 		}
 	}

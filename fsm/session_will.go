@@ -72,6 +72,7 @@ func (a *applier) publishWill(client, user string, w *logpb.Will) {
 		canPublish = (*auth.Rights).MayPublishByName // A JWT can carry a $+ rule at any feature level.
 	}
 	if !own && !canPublish(a.objects.policy.RightsOf(identityOf(user, client, w.Bearer)), w.Topic) {
+		a.emit(Event{Kind: EventWillDenied, Client: client, Message: &session.Message{Topic: w.Topic}})
 		return
 	}
 	if planted == lateWill && a.postponeWill(client, user, w) {

@@ -63,10 +63,12 @@ type Disk interface {
 
 // State is the part of fsm.Store that a Service reads.
 type State interface {
+	AppliedIndex() uint64
 	Catalogue() *fsm.Catalogue
 	Files() (names []string, bytes uint64, err error)
 	HeadBytes() uint64
 	HistoryView() *fsm.HistoryView
+	QoS0History(topic string) *fsm.History
 }
 
 // Deps are the dependencies of a Service. Disk, Logger and Registerer are optional.
@@ -103,6 +105,7 @@ type Service struct {
 	caughtUp    atomic.Bool
 	changed     atomic.Pointer[changeSignal]
 	wakeRepair  chan struct{}
+	skips       pendingSkips
 
 	// dirMu is held while the directory is listed or changed, so that files matches it. Lock it before mu.
 	dirMu sync.Mutex
@@ -161,6 +164,7 @@ func Open(cfg Config, d Deps) (*Service, error) {
 	s.startJob(ctx, s.wakeRepair, (&repairer{Service: s}).fetchMissing)
 	s.startJob(ctx, nil, (&scrubber{Service: s, lastRun: time.Now()}).scrubDueFiles)
 	s.startJob(ctx, nil, (&lossDetector{Service: s}).detectLosses)
+	s.startJob(ctx, nil, s.reportSkips)
 	return s, nil
 }
 

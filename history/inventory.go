@@ -56,8 +56,8 @@ func (v *inventory) reconcileFiles(context.Context) bool {
 		for _, seg := range v.sealed {
 			v.names[seg.name] = true
 		}
-		v.reportLosses(c)
 	}
+	v.reportLosses(c)
 	closed := c.Closed()
 	v.removeDropped(present, closed)
 	v.planRepairs(v.evictForSpace(v.sealed), began)
@@ -139,11 +139,13 @@ func (v *inventory) reportLosses(c *fsm.Catalogue) {
 		v.status.GapAt = time.Now()
 		v.mu.Unlock()
 		args := []any{"history", stream.History, "kind", stream.ID.Kind().String(), "records", stream.Lost - v.lost[stream.ID]}
-		for _, seg := range slices.Backward(stream.Segments) {
-			if seg.State == fsm.SegmentGap && seg.Count > 0 {
-				args = append(args, "newest_gap_from", time.UnixMilli(seg.FirstTime), "newest_gap_to", time.UnixMilli(seg.LastTime), "reason", seg.Gap.Describe())
-				break
+		gaps := slices.DeleteFunc(slices.Concat(stream.Segments, stream.Skips), func(seg *fsm.Segment) bool { return seg.State != fsm.SegmentGap || seg.Count == 0 })
+		if len(gaps) > 0 {
+			seg := slices.MaxFunc(gaps, func(a, b *fsm.Segment) int { return a.Last.Compare(b.Last) })
+			if seg.Count > stream.Lost-v.lost[stream.ID] && slices.Contains(stream.Skips, seg) {
+				continue // A skip grows every second, and is logged only when it begins.
 			}
+			args = append(args, "newest_gap_from", time.UnixMilli(seg.FirstTime), "newest_gap_to", time.UnixMilli(seg.LastTime), "reason", seg.Gap.Describe())
 		}
 		v.log.Warn("recorded history was lost, and readers see a gap in its place", args...)
 	}

@@ -47,7 +47,7 @@ type historySet struct {
 	end   session.Pos
 	// created is the position at which the oldest of the histories was created.
 	created session.Pos
-	// oldest is the position before the oldest segment, or end if there is none.
+	// oldest is the position before the oldest segment or skip, or end if there is none.
 	oldest session.Pos
 	// removal is the position at which such a history was last removed, or 0.
 	removal session.Pos
@@ -71,8 +71,12 @@ func (m *MessageReader) selectHistories(filters []string, upTo session.Pos) (his
 	for _, h := range v.Histories {
 		if slices.ContainsFunc(filters, h.Overlaps) {
 			s.query.Streams, s.created = append(s.query.Streams, h.Messages), min(s.created, session.Pos(h.Messages>>1))
-			if stream := v.Stream(h.Messages); stream.Len() > 0 {
+			stream := v.Stream(h.Messages)
+			if stream.Len() > 0 {
 				s.oldest = min(s.oldest, stream.At(0).First.Pos-1)
+			}
+			for _, skip := range stream.SkipsSince(0) {
+				s.oldest = min(s.oldest, max(skip.First.Pos, stream.Trimmed.Pos))
 			}
 		}
 	}
@@ -116,15 +120,24 @@ func (m *MessageReader) Read(q playback.Query) (playback.Page, error) {
 		}
 		out.Records = append(out.Records, playback.Record{
 			Offset: playback.Offset{Millis: r.Time, Pos: r.Offset.Pos}, Gap: out.Next.Gap || r.Gap, Message: &decoded.Message, User: decoded.User,
-			Skip: out.Next.Skip, Removal: out.Next.Removal,
+			GapReason: reasonName(r.GapReason, out.Next.GapReason), Skip: out.Next.Skip, Removal: out.Next.Removal,
 		})
-		out.Next.Gap, out.Next.Earliest = false, false
+		out.Next.Gap, out.Next.GapReason, out.Next.Earliest = false, "", false
 	}
 	out.Next.After, out.Next.Gap = max(out.Next.After, page.Next.Pos), out.Next.Gap || page.Gap
+	out.Next.GapReason = reasonName(page.GapReason, out.Next.GapReason)
 	if out.Done, out.Waiting = page.Done && end == s.end, page.Waiting; page.Done {
 		out.Next.After, out.Next.Earliest = end, false
 	}
 	return out, nil
+}
+
+// reasonName returns the name of why, or else that of an earlier gap.
+func reasonName(why fsm.GapReason, earlier string) string {
+	if why == 0 {
+		return earlier
+	}
+	return why.String()
 }
 
 // Locate returns the cursor at which a history replay starts. It may wait briefly for a missing segment.
@@ -162,7 +175,7 @@ func (m *MessageReader) locateTime(ctx context.Context, s historySet, millis int
 		at.After = r.Offset.Pos - 1
 		return false
 	})
-	if at.Gap = gap; err != nil || at.After == s.end {
+	if at.Gap, at.GapReason = gap.found, gap.reason; err != nil || at.After == s.end {
 		return at, err
 	}
 	// After a wrong clock, older messages can follow. Otherwise the catalogue rules out all segments but one per stream.
@@ -171,7 +184,7 @@ func (m *MessageReader) locateTime(ctx context.Context, s historySet, millis int
 		at.Skip = playback.Skip{Before: q.Until, Through: r.Offset.Pos}
 		return false
 	})
-	if gap {
+	if gap.found {
 		at.Skip = playback.Skip{Before: q.Until, Through: s.end}
 	}
 	return at, err
@@ -216,8 +229,18 @@ func (m *MessageReader) locateOffset(ctx context.Context, s historySet, offset p
 	return playback.Cursor{After: byTime.After, Gap: true}, err
 }
 
+// passedGap says whether a search has passed a gap, and names the reason if it is known.
+type passedGap struct {
+	found  bool
+	reason string
+}
+
+func (g *passedGap) add(found bool, why fsm.GapReason) {
+	g.found, g.reason = g.found || found, reasonName(why, g.reason)
+}
+
 // search calls yield for the records of a query until it returns false, and reports whether it passed a gap.
-func (m *MessageReader) search(ctx context.Context, q fsm.StreamQuery, yield func(*fsm.StreamRecord) bool) (gap bool, err error) {
+func (m *MessageReader) search(ctx context.Context, q fsm.StreamQuery, yield func(*fsm.StreamRecord) bool) (gap passedGap, err error) {
 	for waited := time.Duration(0); waited < segmentWaitTimeout; {
 		select {
 		case m.searchSlot <- struct{}{}:
@@ -230,11 +253,11 @@ func (m *MessageReader) search(ctx context.Context, q fsm.StreamQuery, yield fun
 			return gap, err
 		}
 		for i := range page.Records {
-			if gap = gap || page.Records[i].Gap; !yield(&page.Records[i]) {
+			if gap.add(page.Records[i].Gap, page.Records[i].GapReason); !yield(&page.Records[i]) {
 				return gap, nil
 			}
 		}
-		if gap = gap || page.Gap; page.Done {
+		if gap.add(page.Gap, page.GapReason); page.Done {
 			return gap, nil
 		}
 		if q = q.Continue(page); page.Waiting {

@@ -39,6 +39,8 @@ type readStep struct {
 	// Record is complete for stepRecord. The other kinds set only its Offset.
 	fsm.Record
 	err error
+	// gap is the reason of a stepGap, or of the skip within which a stepRecord lies. It may be 0.
+	gap fsm.GapReason
 }
 
 // stepKind is the type of a readStep. Its order breaks ties between streams at the same offset.
@@ -89,10 +91,17 @@ func (s *Service) Read(q fsm.StreamQuery) (_ fsm.StreamPage, err error) {
 		if stream == nil || stream.Last.Compare(r.from) < 0 || r.from.Compare(r.to) > 0 || slices.Contains(q.Streams[:i], id) {
 			continue
 		}
-		next, stop := iter.Pull(r.streamSteps(stream))
-		defer stop()
-		if first, ok := next(); ok {
-			inputs = append(inputs, &mergeInput{id, first, next})
+		skips := r.skipsOf(stream)
+		sources := []iter.Seq[readStep]{r.streamSteps(stream, skips)}
+		if len(skips) > 0 {
+			sources = append(sources, r.skipSteps(skips))
+		}
+		for _, steps := range sources {
+			next, stop := iter.Pull(steps)
+			defer stop()
+			if first, ok := next(); ok {
+				inputs = append(inputs, &mergeInput{id, first, next})
+			}
 		}
 	}
 	return r.merge(inputs)
@@ -121,11 +130,11 @@ func (r *pageReader) merge(inputs []*mergeInput) (fsm.StreamPage, error) {
 			page.Waiting = true
 			return page, nil
 		case stepGap:
-			page.Gap = true
+			page.Gap, page.GapReason = true, cmp.Or(c.step.gap, page.GapReason)
 		case stepRecord:
-			record := fsm.StreamRecord{Record: c.step.Record, Stream: c.stream, Gap: page.Gap}
+			record := fsm.StreamRecord{Record: c.step.Record, Stream: c.stream, Gap: page.Gap || c.step.gap != 0, GapReason: cmp.Or(c.step.gap, page.GapReason)}
 			record.Body = bytes.Clone(record.Body)
-			page.Records, page.Gap = append(page.Records, record), false
+			page.Records, page.Gap, page.GapReason = append(page.Records, record), false, 0
 			size += len(record.Topic) + len(record.Body)
 		}
 		page.Next = c.step.Offset

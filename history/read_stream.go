@@ -21,13 +21,14 @@ type streamReader struct {
 	*pageReader
 	stream *fsm.Stream
 	cutoff int64 // older records have expired, but their segment has not been dropped yet
+	skips  []*fsm.Segment
 	yield  func(readStep) bool
 	resume fsm.Offset // the next offset to read in the current segment
 }
 
-func (r *pageReader) streamSteps(stream *fsm.Stream) iter.Seq[readStep] {
+func (r *pageReader) streamSteps(stream *fsm.Stream, skips []*fsm.Segment) iter.Seq[readStep] {
 	return func(yield func(readStep) bool) {
-		s := streamReader{pageReader: r, stream: stream, yield: yield}
+		s := streamReader{pageReader: r, stream: stream, skips: skips, yield: yield}
 		if stream.ID.Kind() != fsm.StreamReceipts { // a receipt stays for as long as its message
 			s.cutoff = stream.Cutoff(r.now)
 		}
@@ -59,11 +60,19 @@ func (s *streamReader) hasStart() bool { return !s.query.After.IsZero() || s.que
 // yieldRangeEnd yields a step of kind at the end of the range first to last, in the direction of reading. A
 // gap is reported there, so that it appears on one page only, even if other streams have records within it.
 func (s *streamReader) yieldRangeEnd(kind stepKind, first, last fsm.Offset) bool {
-	at := minOffset(last, s.to)
-	if s.query.Backward {
-		at = maxOffset(first, s.from)
+	return s.yield(readStep{kind: kind, Record: fsm.Record{Offset: s.rangeEnd(first, last)}})
+}
+
+func (r *pageReader) rangeEnd(first, last fsm.Offset) fsm.Offset {
+	if r.query.Backward {
+		return maxOffset(first, r.from)
 	}
-	return s.yield(readStep{kind: kind, Record: fsm.Record{Offset: at}})
+	return minOffset(last, r.to)
+}
+
+// gapStep returns the step that reports a gap of the catalogue.
+func (r *pageReader) gapStep(gap *fsm.Segment) readStep {
+	return readStep{kind: stepGap, Record: fsm.Record{Offset: r.rangeEnd(gap.First, gap.Last)}, gap: gap.Gap}
 }
 
 // yieldTrimGap yields a gap if the query starts among the records that were trimmed from the stream.
@@ -87,7 +96,9 @@ func (s *streamReader) yieldSegment(i int) bool {
 		return true
 	case lastTime < s.cutoff && !s.isExpiryGap():
 		return true
-	case lastTime < s.cutoff, seg.State == fsm.SegmentGap:
+	case seg.State == fsm.SegmentGap:
+		return s.yield(s.gapStep(seg))
+	case lastTime < s.cutoff:
 		return s.yieldRangeEnd(stepGap, seg.First, seg.Last)
 	case seg.State == fsm.SegmentSealed:
 		return s.yieldSealed(withFileName(seg))
@@ -133,7 +144,7 @@ func (s *streamReader) yieldRecords(seg *fsm.Segment, scan scanFunc) (more bool,
 		if s.resume = r.Offset.Next(); q.Backward {
 			s.resume = r.Offset.Prev()
 		}
-		more = s.yield(readStep{kind: kind, Record: r})
+		more = s.yield(readStep{kind: kind, Record: r, gap: skipAround(s.skips, r.Offset)})
 		return more
 	})
 	switch {

@@ -39,6 +39,7 @@ func (n *Node) openBroker(ctx context.Context) (err error) {
 		AuthMethods: map[string]broker.AuthMethod{mechanism.SCRAM: n.access.ScramMethod()}, Problems: n.problems, OnViolation: n.access.RecordOffence, DescribeUser: n.access.DescribeOrigin,
 		Logger: n.log, Registerer: n.reg, NodeID: n.Config().Node.ID, ClusterTime: n.store.Stamp, DiskLow: n.consensus.IsQuorumDiskLow,
 		Migration: migration{n}, EndForTakeover: n.takeover.endRemote, NoMemoryFor: n.pressure.isHeavyUser, RetainedFull: n.retained.full.Load,
+		OnUnrecorded:   n.history.CountSkipped,
 		DefaultAliases: n.store.DefaultTopicAliases,
 		Receipts:       n.store.ReceiptFilters,
 		SeparateCopies: n.store.SeparateCopies,

@@ -37,6 +37,10 @@ func (n *Node) dispatchEvents(events []fsm.Event) {
 			n.queues.countDelayedDrop(problems.DelayedLate, e.Message)
 		case fsm.EventDelayedDenied:
 			n.queues.countDelayedDrop(problems.DelayedDenied, e.Message)
+		case fsm.EventSessionEnded, fsm.EventUnsubscribed, fsm.EventRetainedExpired:
+			n.queues.countDeleted(&e)
+		case fsm.EventWillDenied:
+			n.queues.countDeniedWill(&e)
 		default:
 			n.broker.Apply(e)
 		}

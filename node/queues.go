@@ -54,6 +54,8 @@ func (q *queueLimiter) open(context.Context) error {
 			"bytes), by age (including expired messages), or cluster-wide (total_messages, total_bytes; each message counted "+
 			"once), or per tenant (tenant_bytes). "+
 			"share_ended counts those of share groups that were deleted with a subscription or session. "+
+			"session_ended and unsubscribed count the unacknowledged messages that were deleted with a session or subscription, "+
+			"retained_expired counts retained messages, and will counts wills whose client had lost access. "+
 			"delayed_late and delayed_denied count delayed messages that were dropped when they were due.", "reason")
 	for _, reason := range trimReasons {
 		if reason != "" {
@@ -63,6 +65,10 @@ func (q *queueLimiter) open(context.Context) error {
 	q.dropped.WithLabelValues(problems.ShareEnded)
 	q.dropped.WithLabelValues(problems.DelayedLate)
 	q.dropped.WithLabelValues(problems.DelayedDenied)
+	q.dropped.WithLabelValues(deniedWill)
+	for _, reason := range deletionReasons {
+		q.dropped.WithLabelValues(reason)
+	}
 	set.GaugeFunc("stored_messages", "Messages queued for sessions in this node's store, each counted once.",
 		func() float64 { messages, _, _ := q.n.store.Stored(); return float64(messages) })
 	set.GaugeFunc("stored_bytes", "Bytes of messages queued for sessions in this node's store, each message counted once.",

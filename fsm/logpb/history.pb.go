@@ -364,11 +364,16 @@ func (x *HistoryTrim) GetBefore() int64 {
 
 // HistoryGap records that a closed or sealed segment is lost.
 type HistoryGap struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Stream        uint64                 `protobuf:"varint,1,opt,name=stream,proto3" json:"stream,omitempty"`
-	First         *Offset                `protobuf:"bytes,2,opt,name=first,proto3" json:"first,omitempty"`
-	Last          *Offset                `protobuf:"bytes,3,opt,name=last,proto3" json:"last,omitempty"`
-	Reason        uint32                 `protobuf:"varint,4,opt,name=reason,proto3" json:"reason,omitempty"` // fsm.GapReason
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Stream uint64                 `protobuf:"varint,1,opt,name=stream,proto3" json:"stream,omitempty"`
+	First  *Offset                `protobuf:"bytes,2,opt,name=first,proto3" json:"first,omitempty"`
+	Last   *Offset                `protobuf:"bytes,3,opt,name=last,proto3" json:"last,omitempty"`
+	Reason uint32                 `protobuf:"varint,4,opt,name=reason,proto3" json:"reason,omitempty"` // fsm.GapReason
+	// From level 23, the command can instead report messages that were never recorded. They were published after the
+	// offset first, between two wall times in ms. last is not set.
+	Skipped       uint64 `protobuf:"varint,5,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	FirstTime     int64  `protobuf:"varint,6,opt,name=first_time,json=firstTime,proto3" json:"first_time,omitempty"`
+	LastTime      int64  `protobuf:"varint,7,opt,name=last_time,json=lastTime,proto3" json:"last_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -427,6 +432,27 @@ func (x *HistoryGap) GetLast() *Offset {
 func (x *HistoryGap) GetReason() uint32 {
 	if x != nil {
 		return x.Reason
+	}
+	return 0
+}
+
+func (x *HistoryGap) GetSkipped() uint64 {
+	if x != nil {
+		return x.Skipped
+	}
+	return 0
+}
+
+func (x *HistoryGap) GetFirstTime() int64 {
+	if x != nil {
+		return x.FirstTime
+	}
+	return 0
+}
+
+func (x *HistoryGap) GetLastTime() int64 {
+	if x != nil {
+		return x.LastTime
 	}
 	return 0
 }
@@ -1119,13 +1145,17 @@ const file_fsm_logpb_history_proto_rawDesc = "" +
 	"\vHistoryTrim\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\x04R\x06stream\x122\n" +
 	"\athrough\x18\x02 \x01(\v2\x18.mqcluster.log.v1.OffsetR\athrough\x12\x16\n" +
-	"\x06before\x18\x03 \x01(\x03R\x06before\"\x9a\x01\n" +
+	"\x06before\x18\x03 \x01(\x03R\x06before\"\xf0\x01\n" +
 	"\n" +
 	"HistoryGap\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\x04R\x06stream\x12.\n" +
 	"\x05first\x18\x02 \x01(\v2\x18.mqcluster.log.v1.OffsetR\x05first\x12,\n" +
 	"\x04last\x18\x03 \x01(\v2\x18.mqcluster.log.v1.OffsetR\x04last\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\rR\x06reason\"(\n" +
+	"\x06reason\x18\x04 \x01(\rR\x06reason\x12\x18\n" +
+	"\askipped\x18\x05 \x01(\x04R\askipped\x12\x1d\n" +
+	"\n" +
+	"first_time\x18\x06 \x01(\x03R\tfirstTime\x12\x1b\n" +
+	"\tlast_time\x18\a \x01(\x03R\blastTime\"(\n" +
 	"\x06Offset\x12\x10\n" +
 	"\x03pos\x18\x01 \x01(\x04R\x03pos\x12\f\n" +
 	"\x01n\x18\x02 \x01(\rR\x01n\"\xf2\x02\n" +

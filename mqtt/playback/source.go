@@ -3,7 +3,9 @@ package playback
 import (
 	"context"
 	"errors"
+	"slices"
 
+	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
@@ -29,6 +31,8 @@ type Cursor struct {
 	After session.Pos
 	// Gap says that messages may be missing before the next one.
 	Gap bool
+	// GapReason is as in Record. It is not stored.
+	GapReason string
 	// Earliest says that the reader asked for the oldest message and has received none yet, so expired
 	// messages are not a gap. It is not stored, because a reader that resumes may have received some of them.
 	Earliest bool
@@ -70,9 +74,11 @@ type Page struct {
 type Record struct {
 	Offset
 	// Gap says that messages may be missing before this one.
-	Gap     bool
-	Message *session.Message
-	User    string // of the publisher
+	Gap bool
+	// GapReason names the reason of a gap that the history lists. It is empty for others, such as trimmed messages.
+	GapReason string
+	Message   *session.Message
+	User      string // of the publisher
 	// Skip and Removal are those of the cursor before the message.
 	Skip    Skip
 	Removal session.Pos
@@ -80,5 +86,16 @@ type Record struct {
 
 // Before returns the cursor from which r is the next message.
 func (r *Record) Before() Cursor {
-	return Cursor{After: r.Pos - 1, Gap: r.Gap, Skip: r.Skip, Removal: r.Removal}
+	return Cursor{After: r.Pos - 1, Gap: r.Gap, GapReason: r.GapReason, Skip: r.Skip, Removal: r.Removal}
+}
+
+// GapProperty is the user property that tells an MQTT 5 subscriber of $history the reason of a gap.
+const GapProperty = "mqcluster-gap"
+
+// Properties returns the encoded properties with which r is replayed.
+func (r *Record) Properties() []byte {
+	if r.GapReason == "" {
+		return r.Message.Properties
+	}
+	return codec.AppendUserProperty(slices.Clip(r.Message.Properties), GapProperty, r.GapReason)
 }

@@ -160,7 +160,7 @@ func historyInfo(c *fsm.Catalogue, h *fsm.History, now time.Time) api.HistoryInf
 			}
 		}
 	}
-	for _, seg := range slices.Concat(messages.Segments, receipts.Segments) {
+	for _, seg := range slices.Concat(messages.Segments, messages.SkipsSince(messages.Cutoff(now)), receipts.Segments) {
 		switch seg.State {
 		case fsm.SegmentSealed:
 			info.Segments++

@@ -89,7 +89,7 @@ func readRecordedPage(ctx context.Context, source playback.Source, q api.Recorde
 			return out, err
 		}
 	}
-	out.Gap, out.Follow = read.From.Gap, formatRecordedCursor(playback.Query{From: read.From})
+	out.Gap, out.GapReason, out.Follow = read.From.Gap, read.From.GapReason, formatRecordedCursor(playback.Query{From: read.From})
 	return out, nil
 }
 
@@ -116,7 +116,7 @@ func locateRange(ctx context.Context, source playback.Source, q api.RecordedQuer
 	}
 	newest, err := source.Locate(ctx, read.Filters, playback.From{Kind: playback.Last, Count: q.Last, Since: read.From.Skip.Before, Until: read.Until}, read.UpTo)
 	if newest.After > read.From.After {
-		read.From.After, read.From.Gap, read.From.Earliest = newest.After, false, false
+		read.From.After, read.From.Gap, read.From.GapReason, read.From.Earliest = newest.After, false, "", false
 	}
 	return read, err
 }
@@ -160,7 +160,7 @@ func parseRecordedCursor(text string, q *playback.Query) error {
 func toAPIMessage(r *playback.Record) api.RecordedMessage {
 	m := r.Message
 	out := api.RecordedMessage{
-		Time: time.UnixMilli(r.Millis).UTC(), Offset: r.String(), Gap: r.Gap, Topic: m.Topic, Payload: m.Payload,
+		Time: time.UnixMilli(r.Millis).UTC(), Offset: r.String(), Gap: r.Gap, GapReason: r.GapReason, Topic: m.Topic, Payload: m.Payload,
 		QoS: int(m.QoS), Retain: m.Retain, Publisher: m.Publisher, User: r.User,
 		ContentType: codec.ContentType(m.Properties), ResponseTopic: codec.ResponseTopic(m.Properties), CorrelationData: codec.CorrelationData(m.Properties),
 	}

@@ -23,11 +23,29 @@ function open(m) {
   return messageDialog(m, [[t('Time'), exactTime(m)], m.user && [t('User'), name(m.user)], m.retain && [t('Retained'), t('Yes')]], hasProperties ? m : undefined);
 }
 
+/** @type {Record<string, () => string>} */
+const gapReasons = {
+  stalled: () => t('The nodes could not write the history to their disks.'),
+  lost: () => t('No node has this part of the history.'),
+  disk_full: () => t('This part of the history was deleted to free disk space.'),
+  not_restored: () => t('The backup did not have this part of the history.'),
+  after_backup: () => t('The cluster was restored from a backup.'),
+  after_recovery: () => t('The cluster was recovered from one node.'),
+  storage_full: () => t('QoS 0 messages were not recorded, because storage was short.'),
+  not_committed: () => t('QoS 0 messages were not recorded, because their node could not reach a quorum.'),
+};
+
+/** @param {{gap_reason?: string}} gap */
+const whyMissing = ({ gap_reason: reason = '' }) => gapReasons[reason]?.();
+
 /** @type {Column<Message>[]} */
 const columns = [
   {
     name: t('Time'), class: 'message-time', value: m => new Date(m.time),
-    cell: m => [button(exactTime(m), () => open(m), { kind: 'link', 'aria-haspopup': 'dialog' }), m.gap && mark('warning', t('Messages may be missing before this one'))],
+    cell: m => [
+      button(exactTime(m), () => open(m), { kind: 'link', 'aria-haspopup': 'dialog' }),
+      m.gap && mark('warning', t('Messages may be missing before this one')), m.gap_reason && h('div', {}, whyMissing(m)),
+    ],
   },
   { name: t('Topic'), phone: 'beneath', value: m => m.topic, cell: m => name(m.topic) },
   ...payloadColumns,
@@ -57,7 +75,7 @@ function results(page, query) {
       if (error instanceof ApiError && error.status === 404) fill(element, notRecorded(query.filter));
       throw error;
     }),
-    onPage: answer => fill(gapAtEnd, answer.gap && notice('warning', t('Messages may be missing at the end of this period.'))),
+    onPage: answer => fill(gapAtEnd, answer.gap && notice('warning', t('Messages may be missing at the end of this period.'), ' ', whyMissing(answer))),
   });
   return fill(element, found.element, gapAtEnd);
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth/sheet"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/escape"
 )
 
@@ -25,6 +26,7 @@ type recordedPrinter struct {
 
 	headerPrinted bool
 	lastOffset    string // of the last message printed
+	lastReason    string // of the gap before that message
 	gapWarned     bool   // A gap after lastOffset has been reported.
 	// The widths of a table's columns only grow, because later pages are not known yet.
 	timeWidth, offsetWidth, topicWidth int
@@ -52,20 +54,26 @@ func (p *recordedPrinter) printPage(page *api.RecordedPage) error {
 	}
 	p.headerPrinted = true
 	for i := range page.Items {
-		if m := &page.Items[i]; m.Gap && !p.gapWarned {
-			p.warnOfGap("before offset " + m.Offset)
+		m := &page.Items[i]
+		// Every message that was recorded while others were skipped has a gap, so a run of them gets one warning.
+		if m.Gap && !p.gapWarned && (m.GapReason == "" || m.GapReason != p.lastReason) {
+			p.warnOfGap("before offset "+m.Offset, m.GapReason)
 		}
-		p.lastOffset, p.gapWarned = page.Items[i].Offset, false
+		p.lastOffset, p.lastReason, p.gapWarned = m.Offset, m.GapReason, false
 	}
 	if page.Gap && !p.gapWarned {
 		p.gapWarned = true
-		p.warnOfGap("at the end of the range")
+		p.warnOfGap("at the end of the range", page.GapReason)
 	}
 	return nil
 }
 
-func (p *recordedPrinter) warnOfGap(where string) {
-	fmt.Fprintf(p.Err, "warning: messages may be missing %s: they were deleted or lost, the cluster was restored, or --since is not an offset of this history\n", where)
+func (p *recordedPrinter) warnOfGap(where, reason string) {
+	why := "they were deleted or lost, the cluster was restored, or --since is not an offset of this history"
+	if known := fsm.ParseGapReason(reason); known != 0 {
+		why = known.Describe() + "; mqcluster history show lists the period"
+	}
+	fmt.Fprintf(p.Err, "warning: messages may be missing %s: %s\n", where, why)
 }
 
 func appendJSONLines(b *bytes.Buffer, all []api.RecordedMessage) error {

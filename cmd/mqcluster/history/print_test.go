@@ -92,6 +92,16 @@ func TestTableReportsEachGapOnce(t *testing.T) {
 	}
 }
 
+func TestRunOfGapsGetsOneWarningWithItsReason(t *testing.T) {
+	page := pageOf("1", "2")
+	for i := range page.Items {
+		page.Items[i].Gap, page.Items[i].GapReason = true, "storage_full"
+	}
+	if _, warnings := printed(t, "table", page); strings.Count(warnings, "\n") != 1 || !strings.Contains(warnings, "short of storage") {
+		t.Errorf("got %q", warnings)
+	}
+}
+
 func TestChineseTopicsLineUp(t *testing.T) {
 	page := pageOf("1", "2")
 	page.Items[0].Topic, page.Items[1].Topic = "车间/温度", "hall"
