@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -220,4 +221,35 @@ func sentence(t *testing.T, n *harness.Node, from int) string {
 		}
 	}
 	return ""
+}
+
+// TestLowDiskLeavesAGapInTheHistory: QoS 0 messages that are not recorded show as a gap, with its reason, to every reader.
+func TestLowDiskLeavesAGapInTheHistory(t *testing.T) {
+	mustMount(t)
+	t.Parallel()
+	n := harness.NewCluster(t, harness.Options{Nodes: 1, Disks: true}).Nodes[0]
+	n.CLI("history", "set", "plant", "plant/#", "--max-bytes", "1MiB")
+	p, live := n.Connect(harness.Clean("pub")), n.Connect(harness.Clean("live"))
+	live.Sub(rawmqtt.Sub("$history/latest/+/plant/#", 1))
+	awaitRefusal := func(want bool, topic string) {
+		harness.Await(t, harness.Patience, func() bool {
+			ack, err := p.PublishAcked(rawmqtt.Publish{Topic: topic, QoS: 1, ID: p.Next(), Payload: []byte("x")})
+			return err == nil && (ack.Reason == 0x97) == want
+		}, func() string { return "the node does not notice its disk" })
+	}
+	fillDisks(t, (diskLow+diskReserve)/2, n)
+	awaitRefusal(true, "other")
+	for range 5 {
+		p.Pub("plant/skipped", 0, false, "x")
+	}
+	harness.Await(t, harness.Patience, func() bool { return strings.Contains(n.CLI("history", "show", "plant"), "5 messages from") },
+		func() string { return n.CLI("history", "show", "plant") })
+	n.Disk.Empty()
+	awaitRefusal(false, "plant/after")
+	harness.Says(t, n.CLI("history", "read", "plant/#", "-o", "json"), `"gap_reason":"storage_full"`)
+	m := live.Messages(1, harness.Patience)[0]
+	if !strings.HasSuffix(m.Topic, "-gap/plant/after") || !slices.Contains(m.Properties, rawmqtt.User("mqcluster-gap", "storage_full")) {
+		t.Errorf("the subscriber of $history got %+v", m)
+	}
+	n.CLI("verify")
 }
