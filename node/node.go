@@ -327,7 +327,10 @@ func (n *Node) openStore(ctx context.Context) error {
 		return err
 	}
 	n.store, n.oldData = s, oldDataGate{state: s, startedEmpty: s.AppliedIndex() == 0}
-	n.onClose("state", s.Close)
+	n.onClose("state", func() error {
+		n.wg.Wait() // The periodic tasks read the state. Whatever else they could wait for is closed by now.
+		return s.Close()
+	})
 	return nil
 }
 
