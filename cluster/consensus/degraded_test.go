@@ -259,3 +259,27 @@ func TestOldNodeNeitherServesNorLeads(t *testing.T) {
 		}
 	})
 }
+
+// A follower that catches up behind a repaired link, while the traffic goes on, serves as soon as it has.
+func TestFollowerIsNotExcludedAfterARepair(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		const size, every = 4 << 10, 100 * time.Millisecond
+		c := newReadyCluster(t, 3, func(cfg *Config) { cfg.Lease = 5 * time.Second })
+		leader, cut := c.leader(), c.followers()[0]
+		c.network.Link(leader.name, cut.name).SetBandwidth(4 * size * int(time.Second/every))
+		publishFor := func(d time.Duration) {
+			for range d / every {
+				leader.Submit(largePublish(size), func(fsm.Result) {})
+				time.Sleep(every)
+			}
+		}
+		publishFor(2 * time.Second)
+		c.isolate(cut)
+		publishFor(20 * time.Second)
+		c.reconnect(cut)
+		publishFor(25 * time.Second)
+		if !cut.HasLease() || cut.IsLate() {
+			t.Errorf("25 s after the repair: lease %v, %+v", cut.HasLease(), cut.Standing())
+		}
+	})
+}

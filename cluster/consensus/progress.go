@@ -74,6 +74,7 @@ type nodeProgress struct {
 	batchesLost bool
 	// serving means that it has its current incarnation. A node that is still catching up to that has no clients.
 	serving bool
+	catchUp catchUp
 
 	late         meter
 	delayedSince time.Duration // when the first delay began that late still counts
@@ -81,6 +82,15 @@ type nodeProgress struct {
 
 	excluded      Cause
 	excludedUntil time.Duration
+}
+
+// catchUp follows a new incarnation until it has reached the leader's log. The entries behind its NodeUp are as old as
+// the way to that entry was long, so its delay says nothing about its health yet. It takes no clients while it is late.
+type catchUp struct {
+	active bool
+	// deadline is when the node is judged although it is still behind. It is 0 until the node has its incarnation.
+	deadline time.Duration
+	lateBy   time.Duration // when deadline was set
 }
 
 // leaderView is what progressJudge.update needs besides the nodes' reports.
@@ -125,7 +135,22 @@ func (j *progressJudge) record(node string, r selfReport, lag time.Duration, ser
 	n.selfReport, n.reportedAt, n.lateBy = r, now, min(max(lag, r.Waiting), max(now-j.began, r.Write))
 	n.peakWrite, n.serving = max(n.peakWrite, r.Write), serving
 	n.batchesLost = n.lateBy > max(j.delay, slowFactor*lag)
+	j.followCatchUp(n, now)
 	j.checkExclusion(n)
+}
+
+// followCatchUp updates n.catchUp after a report. A node has the time of a stall, and has it anew whenever its delay
+// has shrunk while no client waited for it. Another incarnation gets no new time, or a link that keeps breaking would
+// never be excluded.
+func (j *progressJudge) followCatchUp(n *nodeProgress, now time.Duration) {
+	switch c := &n.catchUp; {
+	case n.excluded != "", n.serving && n.lateBy <= j.delay:
+		*c = catchUp{}
+	case !n.serving:
+		c.active = true
+	case c.active && (c.deadline == 0 || n.Empty && n.lateBy <= c.lateBy-j.delay):
+		c.deadline, c.lateBy = now+j.stall, n.lateBy
+	}
 }
 
 // overdue returns for how long the node's next report has been overdue.
@@ -161,7 +186,7 @@ func (j *progressJudge) update(view leaderView, now time.Duration) Cause {
 		if n.late == 0 {
 			n.delayedSince = n.reportedAt - n.lateBy
 		}
-		n.late.update(j.isLate(n), step, j.patience)
+		n.late.update(j.isLate(n) && !n.catchUp.active, step, j.patience)
 		j.checkExclusion(n)
 	}
 	return j.judgeLeader(step)
@@ -203,10 +228,16 @@ func (j *progressJudge) hasFullMeter(n *nodeProgress) bool {
 	return time.Duration(n.late) >= j.patience
 }
 
-// checkExclusion marks a node for exclusion if it is known to be still late when a single stall would be over.
+// checkExclusion marks a node for exclusion if it is known to be still late when a single stall would be over, or
+// when its time to catch up is.
 func (j *progressJudge) checkExclusion(n *nodeProgress) {
-	if j.isLate(n) && j.hasFullMeter(n) && n.reportedAt+j.overdue(n)-n.delayedSince >= j.stall {
-		n.isDue = true
+	knownUntil := n.reportedAt + j.overdue(n)
+	switch {
+	case !j.isLate(n):
+	case !n.catchUp.active:
+		n.isDue = n.isDue || j.hasFullMeter(n) && knownUntil-n.delayedSince >= j.stall
+	case knownUntil >= n.catchUp.deadline:
+		n.catchUp, n.late, n.isDue = catchUp{}, meter(j.patience), true
 	}
 }
 
@@ -305,7 +336,8 @@ func (j *progressJudge) causeOf(n *nodeProgress) Cause {
 // isReplaceable reports whether another node would take the clients of this one, and serve them in time.
 func (j *progressJudge) isReplaceable(node string) bool {
 	for other, n := range j.nodes {
-		if other != node && j.isHeard(n) && n.serving && !n.Closed && n.excluded == "" && !(j.hasFullMeter(n) && j.isLate(n)) {
+		isBehind := (j.hasFullMeter(n) || n.catchUp.active) && j.isLate(n)
+		if other != node && j.isHeard(n) && n.serving && !n.Closed && n.excluded == "" && !isBehind {
 			return true
 		}
 	}

@@ -12,6 +12,7 @@ type condition struct {
 	selfReport
 	lag       time.Duration
 	silent    bool
+	down      bool          // it has no incarnation
 	stalledAt time.Duration // if set, the lag has been growing since then
 }
 
@@ -51,7 +52,7 @@ func (r *judgeRun) pass(d time.Duration) {
 			if c.Process += "1"; c.stalledAt != 0 {
 				c.lag = now - c.stalledAt
 			}
-			r.record(node, c.selfReport, c.lag, true, now)
+			r.record(node, c.selfReport, c.lag, !c.down, now)
 			before := r.nodes[node].excluded
 			if r.verdicts[node] = r.admit(node); (r.verdicts[node].Excluded == "") != (before == "") {
 				if r.changes++; r.excludedAt[node] == 0 {
@@ -154,6 +155,70 @@ func TestOnlyASecondOutageExcludes(t *testing.T) {
 		r.conditions["c"] = condition{}
 		if r.pass(4 * time.Second); r.changes != outage {
 			t.Errorf("%d exclusions after outage %d", r.changes, outage+1)
+		}
+	}
+}
+
+// outage keeps c silent for 20 s. It then needs 3 s to reach its new incarnation, and reports the given lags, in seconds.
+func (r *judgeRun) outage(report selfReport, lags ...float64) {
+	r.conditions["c"] = condition{silent: true}
+	r.pass(20 * time.Second)
+	r.conditions["c"] = condition{selfReport: report, down: true, lag: 20 * time.Second}
+	r.pass(3 * time.Second)
+	for _, lag := range lags {
+		r.conditions["c"] = condition{selfReport: report, lag: time.Duration(lag * float64(time.Second))}
+		r.pass(time.Second)
+	}
+}
+
+func TestNewIncarnationMayCatchUp(t *testing.T) {
+	var shrinking []float64
+	for lag := 30.0; lag >= 0; lag-- {
+		shrinking = append(shrinking, lag)
+	}
+	empty := selfReport{Empty: true}
+	for name, tt := range map[string]struct {
+		report selfReport
+		lags   []float64     // the last one stays
+		want   time.Duration // from its first report as the new incarnation to its exclusion; 0 means never
+	}{
+		"behind a repaired link":       {empty, []float64{3, 2, 0}, 0},
+		"after a restart":              {selfReport{Empty: true, Process: "new"}, []float64{9, 7, 5, 4, 3, 2, 0}, 0},
+		"a long way":                   {empty, shrinking, 0},
+		"a long way, and clients wait": {selfReport{}, shrinking, 8 * time.Second},
+		"it never catches up":          {empty, []float64{3}, 8 * time.Second},
+		"it falls further behind":      {selfReport{Empty: true, Process: "new"}, []float64{2, 4, 8}, 8 * time.Second},
+		"it stops gaining":             {empty, []float64{5, 4, 3, 2.5}, 10 * time.Second},
+		"it is slow again at once":     {empty, []float64{3, 0, 2}, 4 * time.Second},
+	} {
+		r := newJudgeRun()
+		first := r.now + 24*time.Second
+		r.outage(tt.report, tt.lags...)
+		r.pass(2 * time.Minute)
+		if got := max(r.excludedAt["c"]-first, 0); got != tt.want || (r.changes > 0) != (tt.want > 0) {
+			t.Errorf("%s: excluded after %v, with %d changes; want %v", name, got, r.changes, tt.want)
+		}
+	}
+}
+
+func TestNodeTakesNoClientsWhileItCatchesUp(t *testing.T) {
+	r := newJudgeRun()
+	if r.outage(selfReport{Empty: true}, 3); !r.verdicts["c"].Late {
+		t.Errorf("behind: %+v", r.verdicts["c"])
+	}
+	r.conditions["c"] = condition{}
+	if r.pass(time.Second); r.verdicts["c"].Late || r.changes > 0 {
+		t.Errorf("caught up: %+v", r.verdicts["c"])
+	}
+}
+
+func TestLinkThatKeepsBreakingIsExcluded(t *testing.T) {
+	for _, lag := range []float64{0, 3} { // whether or not the node catches up between the breaks
+		r := newJudgeRun()
+		for outage := range 2 {
+			if r.outage(selfReport{Empty: true}, 3, lag); r.changes != outage {
+				t.Errorf("lag %v: %d exclusions after outage %d", lag, r.changes, outage+1)
+			}
 		}
 	}
 }
