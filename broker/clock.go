@@ -14,6 +14,8 @@ import (
 type clusterClock struct {
 	lastApplied func() int64 // Deps.ClusterTime; nil means use the wall clock
 	last        atomic.Pointer[clockReading]
+	// awakeAt is when sweepLoop last ran. While that is more than maxPause ago, the time since then is left out.
+	awakeAt atomic.Pointer[time.Time]
 }
 
 // clockReading is a cluster time and the local time at which it was first seen.
@@ -36,6 +38,9 @@ func (c *clusterClock) millis() int64 {
 	if r == nil || r.millis != s {
 		r = &clockReading{s, now}
 		c.last.Store(r)
+	}
+	if awake := c.awakeAt.Load(); awake != nil && now.Sub(*awake) > maxPause && r.at.Sub(*awake) < maxPause {
+		return r.millis + max(awake.Sub(r.at).Milliseconds(), 0)
 	}
 	return r.millis + now.Sub(r.at).Milliseconds()
 }

@@ -25,5 +25,12 @@ func TestLogClock(t *testing.T) {
 		want("at the next", 6_000)
 		time.Sleep(time.Hour)
 		want("in a quiet cluster", 6_000+time.Hour.Milliseconds())
+		l.awakeAt.Store(new(time.Now()))
+		time.Sleep(25 * time.Second)
+		want("after a pause", 6_000+time.Hour.Milliseconds())
+		stamp = 4_000_000
+		want("at the entry after the pause", 4_000_000)
+		time.Sleep(time.Second)
+		want("after that", 4_001_000)
 	})
 }

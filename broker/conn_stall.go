@@ -136,6 +136,11 @@ func (f *socketProgress) pollWriteProgress(conn net.Conn, now, keepAlive int64) 
 	f.written.Add(-written)
 }
 
+// excusePause postpones the keep alive and the stall timeout by a pause of this process that has ended at now.
+func (f *socketProgress) excusePause(pause, now int64) {
+	f.movedAt.Store(min(max(f.lastRead.Load(), f.movedAt.Load())+pause, now))
+}
+
 // isStalled reports whether the socket is full and the client has accepted nothing for StallTimeout. A
 // connector never counts as stalled.
 func (f *socketProgress) isStalled(now int64) bool {

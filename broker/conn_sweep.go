@@ -16,6 +16,9 @@ import (
 // timeouts. No packet has a timer of its own.
 const sweepInterval = wakeup.BaseInterval
 
+// maxPause is the time between two sweeps beyond which the process counts as having been paused.
+const maxPause = 2 * time.Second
+
 // noSweep is the tick at which a connection without any deadline is due.
 const noSweep = math.MaxInt64
 
@@ -24,6 +27,7 @@ type sweepSchedule struct {
 	mu            sync.Mutex // no other lock is taken under it
 	due           wakeup.Schedule[*client]
 	policyVersion atomic.Uint64 // the Authenticator.Version at the last sweep
+	resumedAt     atomic.Int64  // the tick at which the last pause ended, or 0
 }
 
 // requestSweep has the next sweep visit c. Call it after the change that the sweeper must see. No request is lost,
@@ -56,17 +60,31 @@ func (c *client) cancelSweeps() {
 func (b *Broker) sweepLoop() {
 	for range wakeup.Ticks(b.ctx, sweepInterval) {
 		now := int64(time.Since(b.start)) + 1
-		b.tick.Store(now)
-		b.clock.millis()
+		b.advanceTick(now)
 		b.sweepAt(now)
 	}
+}
+
+// advanceTick sets the coarse clock. A pause of the process counts against no client, whose packets may be waiting unread.
+func (b *Broker) advanceTick(now int64) {
+	if gap := now - b.tick.Swap(now); gap > int64(maxPause) {
+		b.sweeps.resumedAt.Store(now)
+		for _, c := range b.openConnections() {
+			c.flow.excusePause(gap, now)
+		}
+	}
+	// If the pause was the leader's, an entry soon says that cluster time stood still. Otherwise the estimate was right.
+	if resumed := b.sweeps.resumedAt.Load(); resumed == 0 || now-resumed > int64(maxPause) {
+		b.clock.awakeAt.Store(new(time.Now()))
+	}
+	b.clock.millis()
 }
 
 // sweepAt does the periodic work at tick now: it visits the connections that are due, disconnects all if the
 // lease has been lost for too long, and retries work that was waiting for the lease.
 func (b *Broker) sweepAt(now int64) {
 	since := b.leaseLostAt.Load()
-	leaseExpired := since != 0 && (now-since > int64(b.Config().NoLeaseTimeout) || b.evacuating.Load())
+	leaseExpired := since != 0 && (now-max(since, b.sweeps.resumedAt.Load()) > int64(b.Config().NoLeaseTimeout) || b.evacuating.Load())
 	leased := b.deps.Log.Leased()
 	if b.serving.Load() && leased {
 		b.progress.wakeForRetries()

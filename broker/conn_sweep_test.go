@@ -5,6 +5,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/mochi-mqtt/server/v2/packets"
 )
 
 func TestNextSweep(t *testing.T) {
@@ -84,5 +86,30 @@ func testEndedConnectionIsNotKept(t *testing.T) {
 		} else {
 			b.sweeps.due.Add(due, 0)
 		}
+	}
+}
+
+// A pause of the process counts neither against a keep alive nor as time without a lease.
+func TestPauseDisconnectsNobody(t *testing.T) { onVirtualTime(t, testPauseDisconnectsNobody) }
+func testPauseDisconnectsNobody(t *testing.T) {
+	n := newCluster(t, 1, Config{NoLeaseTimeout: 8 * time.Second}).nodes[0]
+	connect(t, n, 5, "p", func(p *packets.Packet) { p.Connect.Keepalive = 10 })
+	b, c := n.broker, n.broker.findClient("p")
+	isOpenAfter := func(step time.Duration, times int) bool {
+		for range times {
+			now := b.tick.Load() + int64(step)
+			b.advanceTick(now)
+			b.sweepAt(now)
+		}
+		return c.closeDeadline.Load() == 0
+	}
+	isOpenAfter(time.Second, 5)
+	b.SetServing(false) // The node can notice that its lease has expired before the sweeper has woken up.
+	if !isOpenAfter(25*time.Second, 1) {
+		t.Fatal("the pause has ended the connection")
+	}
+	b.SetServing(true)
+	if !isOpenAfter(time.Second, 9) || isOpenAfter(time.Second, 2) {
+		t.Error("the keep alive does not go on from where the pause began")
 	}
 }

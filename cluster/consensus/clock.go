@@ -45,6 +45,9 @@ func (c *Clock) Stamp(mono time.Duration, wall time.Time) int64 {
 	return c.now / int64(time.Millisecond)
 }
 
+// Skip leaves out d of monotonic time that has passed since the last call of Stamp.
+func (c *Clock) Skip(d time.Duration) { c.mono += d }
+
 // Gap returns how far wall is ahead of cluster time at the monotonic reading mono.
 func (c *Clock) Gap(mono time.Duration, wall time.Time) time.Duration {
 	return time.Duration(wall.UnixNano() - c.now - int64(max(0, mono-c.mono)))

@@ -31,10 +31,9 @@ func (c *Consensus) Clock() (ClockReading, error) {
 	c.granter.mu.Lock()
 	known := c.granter.wallKnown
 	c.granter.mu.Unlock()
-	wall := c.granter.wallTime()
 	c.proposeMu.Lock()
 	defer c.proposeMu.Unlock()
-	stamp := lead.clock.Stamp(c.now(), wall)
+	stamp, _, wall := c.readClock(lead)
 	return ClockReading{Log: time.UnixMilli(stamp), Wall: wall, Known: known}, nil
 }
 
@@ -46,8 +45,9 @@ func (c *Consensus) StepClock(to time.Time) error {
 		return ErrNotLeader
 	}
 	c.proposeMu.Lock()
-	gap := lead.clock.Gap(c.now(), to)
-	if lead.clock.Step(c.now(), to); gap > 0 {
+	_, now, _ := c.readClock(lead)
+	gap := lead.clock.Gap(now, to)
+	if lead.clock.Step(now, to); gap > 0 {
 		lead.jump, lead.offsetChecked = jumpStep, true
 	}
 	c.proposeMu.Unlock()
@@ -72,6 +72,7 @@ type clockJump uint8
 const (
 	jumpNone    clockJump = iota
 	jumpNewTerm           // cluster time stood still while there was no leader
+	jumpPause             // or while this leader was paused
 	jumpStep
 )
 
@@ -142,8 +143,8 @@ func (g *leaseGranter) recordWallOffset(lead *leadership, now time.Duration) {
 		if lead.jump == jumpNewTerm {
 			lead.jump = jumpNone
 		}
-		wall := g.wallTime()
-		f = c.proposeWallOffset(lead, lead.clock.Stamp(c.now(), wall), wall)
+		stamp, _, wall := c.readClock(lead)
+		f = c.proposeWallOffset(lead, stamp, wall)
 		lead.offsetChecked, lead.offsetCheckedAt = true, now
 	}
 	c.proposeMu.Unlock()
@@ -175,22 +176,25 @@ func (c *Consensus) proposeWallOffset(lead *leadership, stamp int64, wall time.T
 	tick := &logpb.Tick{Ahead: new(gap.Milliseconds())}
 	if !lead.offsetChecked { // the offset has applied since the first entry of this term
 		tick.Since = lead.startStamp + 1
+	} else if why == jumpPause { // Without Since, apply would take the previous offset for that of a wrong clock.
+		tick.Since = stamp
 	}
 	data, _ := proto.Marshal(&logpb.Entry{Stamp: stamp, Command: &logpb.Entry_Tick{Tick: tick}}) // encoding numbers cannot fail
 	return c.raft.ApplyLog(raft.Log{Data: data}, 0)
 }
 
-// checkClockSkew compares cluster time with the voters' clocks once per term, as soon as a majority is known,
-// so that one wrong clock decides nothing. Beyond maxSkew it warns, or may step cluster time forward.
+// checkClockSkew compares cluster time with the voters' clocks once per term and after each pause, as soon as
+// a majority is known, so that one wrong clock decides nothing. Beyond maxSkew it warns, or may step
+// cluster time forward.
 func (g *leaseGranter) checkClockSkew(lead *leadership) {
-	if lead.skewChecked {
+	if lead.skewChecked.Swap(true) {
 		return
 	}
 	r, err := g.c.Clock()
 	if err != nil || !r.Known {
+		lead.skewChecked.Store(false)
 		return
 	}
-	lead.skewChecked = true
 	gap := r.Wall.Sub(r.Log)
 	switch {
 	case gap.Abs() <= maxSkew:

@@ -30,8 +30,11 @@ type leadership struct {
 	group    *groupCommit
 	paused   atomic.Bool // proposals are refused: leadership is being transferred
 	appended sync.Map    // *appendedBatches by node
-	// skewChecked means that checkClockSkew has run in this term. Only the granter's goroutine uses it.
-	skewChecked bool
+	// skewChecked means that checkClockSkew has run in this term, and since the last pause.
+	skewChecked atomic.Bool
+	// skipped is how much of the time in pauses the clock has left out. proposeMu guards it.
+	pauses  pauseWatch
+	skipped time.Duration
 	// startStamp is the last timestamp before this term.
 	startStamp int64
 	// jump is a jump of cluster time against wall time that must be recorded before the next entry.
@@ -87,9 +90,10 @@ func (c *Consensus) becomeLeader(ctx context.Context) {
 		stamp := c.deps.State.Stamp()
 		age := c.granter.age.update(stamp, true, c.now())
 		c.granter.resetForNewTerm(c.loggedWallTime(firstStamp(stamp, age)))
+		now := c.now()
 		lead := &leadership{
-			term: term, ctx: ctx, startStamp: stamp, jump: jumpNewTerm,
-			clock: NewClock(firstStamp(stamp, age), c.now(), c.deps.Wall()),
+			term: term, ctx: ctx, startStamp: stamp, jump: jumpNewTerm, pauses: pauseWatch{readAt: now},
+			clock: NewClock(firstStamp(stamp, age), now, c.deps.Wall()),
 		}
 		lead.group = newGroupCommit(c.proposer.linger.maxDelay, func(batches [][]byte) (raft.ApplyFuture, error) {
 			return c.proposeGroup(lead, batches)
@@ -202,8 +206,7 @@ func (c *Consensus) propose(lead *leadership, encode func(stamp int64) ([]byte, 
 	if lead.paused.Load() {
 		return pausedFuture{}, nil
 	}
-	wall := c.granter.wallTime()
-	stamp := lead.clock.Stamp(c.now(), wall)
+	stamp, _, wall := c.readClock(lead)
 	if lead.jump != jumpNone {
 		c.proposeWallOffset(lead, stamp, wall) // Raft keeps the order, so there is no need to wait
 	}

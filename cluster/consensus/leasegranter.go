@@ -186,7 +186,7 @@ func (g *leaseGranter) proposeTickIfDue(lead *leadership) bool {
 		return false
 	}
 	g.c.proposeMu.Lock()
-	stamp := lead.clock.Stamp(g.c.now(), g.wallTime())
+	stamp, _, _ := g.c.readClock(lead)
 	g.c.proposeMu.Unlock()
 	if due > stamp {
 		return false

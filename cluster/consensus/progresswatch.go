@@ -23,14 +23,19 @@ func newProgressWatch(c *Consensus) progressWatch {
 }
 
 // watchProgress judges the nodes while this node leads, and gives up leadership if it is the slow one. It also
-// decides when this node asks for votes. It has a goroutine of its own, because leaseGranter.run waits for the disk.
+// decides when this node asks for votes, and watches for pauses. It has a goroutine of its own, because
+// leaseGranter.run waits for the disk.
 func (g *leaseGranter) watchProgress() {
 	campaign := campaignWatch{c: g.c}
 	for range wakeup.Ticks(g.c.ctx, min(wakeup.BaseInterval, g.c.cfg.renewInterval()/5)) {
 		campaign.update()
-		if lead := g.c.lead.Load(); lead == nil {
+		lead := g.c.lead.Load()
+		if lead == nil {
 			g.c.trans.otherDisksHang.Store(false)
-		} else if cause := g.judgeProgress(); cause != "" && planted != leaderStays {
+			continue
+		}
+		lead.pauses.read(g.c)
+		if cause := g.judgeProgress(); cause != "" && planted != leaderStays {
 			g.c.giveWay(lead, cause)
 		}
 	}

@@ -40,6 +40,29 @@ func TestStalledNode(t *testing.T) {
 	}
 }
 
+// A pause of a single node expires no session and ends no connection, just as a kill expires nothing.
+func TestPausedSingleNodeExpiresNothing(t *testing.T) {
+	t.Parallel()
+	const seconds = 6
+	n := harness.NewCluster(t, harness.Options{Nodes: 1}).Nodes[0]
+	login := harness.Clean("publisher")
+	login.KeepAlive = seconds * 2 / 3
+	sleeper := n.Connect(harness.Persistent("sleeper", seconds))
+	sleeper.Sub(rawmqtt.Sub("orders", 1))
+	sleeper.Close()
+	publisher := n.Connect(login)
+	publisher.Pub("orders", 1, false, "before")
+	n.Pause()
+	time.Sleep((seconds + 1) * time.Second)
+	n.Resume()
+	time.Sleep(time.Second / 2) // The node's timers run first.
+	n.WaitReady(harness.Patience)
+	publisher.Pub("orders", 1, false, "after")
+	if got := n.Connect(harness.Persistent("sleeper", seconds)).Messages(2, harness.Patience); string(got[0].Payload) != "before" {
+		t.Errorf("the first message is %q", got[0].Payload)
+	}
+}
+
 func stallUnderLoad(t *testing.T, c *harness.Cluster, victim, publisher, subscriber *harness.Node, stall time.Duration, qos byte) {
 	run := c.Record(t)
 	filter := []rawmqtt.Subscription{rawmqtt.Sub("stall/#", qos)}
