@@ -75,6 +75,8 @@ type NodeStatus struct {
 	LacksCAKey  bool
 	// RefusedUsers names the users whose clients it refuses for lack of memory, unless it refuses all. Each name is quoted as in Go.
 	RefusedUsers string
+	// InvalidCert is zero unless it has failed to renew a certificate of its own.
+	InvalidCert InvalidCert
 	// Since is when it first saw each active alarm, by Key.
 	Since map[string]time.Time
 }
@@ -126,6 +128,7 @@ func Evaluate(o *api.Overview, f Inputs) []api.Alarm {
 		}
 		checkClosedListeners(addAbout, &r)
 	}
+	checkNodeCerts(add, o, f.Nodes)
 	for i, n := range f.Nodes {
 		checkNodeResources(add, &o.Nodes[i], &n)
 		checkListenerCerts(addAbout, o.At, o.Nodes[i].Node, &n)
@@ -223,9 +226,6 @@ func checkNode(add addFunc, o *api.Overview, r *api.NodeReport) {
 		add(api.AlarmWarning, "no_lease", r.Node, "Node %s has no lease and cannot acknowledge messages: check that it can reach the leader.", r.Node)
 	case !r.Ready:
 		add(api.AlarmWarning, "not_ready", r.Node, "Node %s is not ready: unless it is still starting, check its server log.", r.Node)
-	}
-	if left := r.CertUntil.Sub(o.At); !r.CertUntil.IsZero() && left < nodeCertWarningPeriod {
-		add(api.AlarmCritical, "node_certificate", r.Node, "The certificate of %s expires in %s and has not been renewed: check the node's clock and that it can reach the leader.", r.Node, daysOrHours(left))
 	}
 }
 

@@ -15,6 +15,7 @@ var causes = map[string][]string{
 	noLeader:             {nodeDown, diskFull, entriesLost},
 	"no_quorum":          {nodeDown, diskFull, entriesLost},
 	"cut_off":            {nodeDown},
+	nodeDown:             {nodeCertificate},
 	noService:            {nodeDown, diskFull, "listener_closed", "draining"},
 	"no_lease":           append([]string{diskFull}, outages...),
 	"not_ready":          {diskFull, "listener_closed"},

@@ -36,6 +36,39 @@ func addCRLAlarm(add addFunc, now time.Time, node string, l Listener) {
 	}
 }
 
+// InvalidCert is a node's certificate from the cluster's CA that is outside its validity period at the time Clock.
+type InvalidCert struct {
+	ForClients bool      `json:"for_clients,omitempty"`
+	From       time.Time `json:"from"`
+	Until      time.Time `json:"until"`
+	Clock      time.Time `json:"clock"`
+	// Refused means that the node could not be asked, because the certificate that it presented has expired.
+	Refused bool `json:"-"`
+}
+
+const nodeCertificate = "node_certificate"
+
+// checkNodeCerts raises an alarm for each node that has not renewed a certificate of its own in time.
+func checkNodeCerts(add addFunc, o *api.Overview, nodes []NodeStatus) {
+	date := func(t time.Time) string { return t.UTC().Format(time.DateOnly) }
+	for i, r := range o.Nodes {
+		var c InvalidCert
+		if i < len(nodes) {
+			c = nodes[i].InvalidCert
+		}
+		switch left := r.CertUntil.Sub(o.At); {
+		case c.Refused || c.Until.IsZero() && !r.CertUntil.IsZero() && left <= 0:
+			add(api.AlarmCritical, nodeCertificate, r.Node, "The certificate of %s has expired by the clock of %s, which shows %s: correct that clock if it is wrong. Otherwise a voter renews its own certificate, and another node must join again.", r.Node, o.Node, date(o.At))
+		case c.ForClients:
+			add(api.AlarmCritical, nodeCertificate, r.Node, "The certificate that %s presents to clients is valid from %s to %s, but its clock shows %s: correct the clock if it is wrong. Otherwise its server log says why the renewal fails.", r.Node, date(c.From), date(c.Until), date(c.Clock))
+		case !c.Until.IsZero():
+			add(api.AlarmCritical, nodeCertificate, r.Node, "The certificate of %s has expired by the clock of %s, which shows %s: correct that clock if it is wrong. Otherwise a voter renews its own certificate, and another node must join again.", r.Node, r.Node, date(c.Clock))
+		case !r.CertUntil.IsZero() && left < nodeCertWarningPeriod:
+			add(api.AlarmCritical, nodeCertificate, r.Node, "The certificate of %s expires in %s and has not been renewed: check the node's clock and that it can reach the leader.", r.Node, daysOrHours(left))
+		}
+	}
+}
+
 func checkListenerCerts(addAbout func(string) addFunc, now time.Time, node string, n *NodeStatus) {
 	for _, l := range n.CRLs {
 		addCRLAlarm(addAbout(l.Name), now, node, l)

@@ -1,6 +1,7 @@
 package alarm
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -25,6 +26,23 @@ func TestExpiryAlarms(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestInvalidNodeCertificateNamesTheClock(t *testing.T) {
+	now := time.Date(2030, 4, 1, 0, 0, 0, 0, time.UTC)
+	from, until := now.AddDate(0, -3, 0), now.AddDate(0, -2, 0)
+	for want, c := range map[string]InvalidCert{
+		"certificate of b has expired by the clock of a, which shows 2030-04-01":                       {Refused: true},
+		"certificate of b has expired by the clock of b, which shows 2030-04-02":                       {From: from, Until: until, Clock: now.AddDate(0, 0, 1)},
+		"b presents to clients is valid from 2030-01-01 to 2030-02-01, but its clock shows 2030-04-01": {ForClients: true, From: from, Until: until, Clock: now},
+	} {
+		o := healthy(now)
+		o.Nodes[1].Up = !c.Refused
+		first := api.CausesFirst(evaluate(o, Inputs{Nodes: []NodeStatus{{}, {InvalidCert: c}, {}}}))[0]
+		if first.Kind != nodeCertificate || !strings.Contains(first.Text, want) {
+			t.Errorf("the first alarm is %s: %s; want %q", first.Kind, first.Text, want)
 		}
 	}
 }

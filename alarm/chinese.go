@@ -96,6 +96,10 @@ var chinese = map[string]string{
 		"节点 %s 未就绪：如果它不是正在启动，请查看其服务器日志。",
 	"Node %s is low on memory: %s. Add memory to the node, or raise limits.memory.": "" +
 		"节点 %s 内存不足：%s。请为该节点增加内存，或调高 limits.memory。",
+	"The certificate of %s has expired by the clock of %s, which shows %s: correct that clock if it is wrong. Otherwise a voter renews its own certificate, and another node must join again.": "" +
+		"节点 %s 的证书已过期（按节点 %s 的时钟，当前为 %s）：如果该时钟有误，请先校正。否则，投票节点会自行续期，其他节点需要重新加入集群。",
+	"The certificate that %s presents to clients is valid from %s to %s, but its clock shows %s: correct the clock if it is wrong. Otherwise its server log says why the renewal fails.": "" +
+		"节点 %s 向客户端出示的证书有效期为 %s 至 %s，但其时钟显示 %s：如果时钟有误，请先校正。否则请查看其服务器日志，其中有续期失败的原因。",
 	"The certificate of %s expires in %s and has not been renewed: check the node's clock and that it can reach the leader.": "" +
 		"节点 %s 的证书将在 %s后过期，且尚未续期：请检查该节点的时钟，以及它能否访问主节点。",
 	"new clients and subscriptions are refused for the users that hold the most memory: %s": "" +

@@ -206,7 +206,7 @@ type ClockReading struct {
 type Readiness struct {
 	Lease    bool     `json:"lease"`     // the node holds a lease from the leader
 	CaughtUp bool     `json:"caught_up"` // it keeps up with the Raft log
-	Serving  bool     `json:"serving"`   // a listener is open, and the node is not draining
+	Serving  bool     `json:"serving"`   // a listener is open, the node is not draining, and no invalid certificate keeps clients out
 	Draining bool     `json:"draining"`
 	Reasons  []string `json:"reasons,omitempty"` // why the node is not ready
 	Removed  bool     `json:"removed,omitempty"` // it is no longer a member of the cluster

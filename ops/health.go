@@ -20,7 +20,8 @@ func (op *Operator) Ready() api.Readiness {
 		Draining: op.drains.isUnready(),
 		Removed:  errors.Is(st.PeerRefusal, consensus.ErrRemoved),
 	}
-	r.Serving = op.Node.Serving() && !r.Draining
+	certProblem, certBlocks := op.checkOwnCerts()
+	r.Serving = op.Node.Serving() && !r.Draining && !certBlocks
 	if r.Removed {
 		r.Reasons = []string{consensus.ErrRemoved.Error()}
 		if why := op.rejoinErr.Load(); why != nil && *why != nil {
@@ -44,6 +45,7 @@ func (op *Operator) Ready() api.Readiness {
 		ok  bool
 		why string
 	}{
+		{certProblem == "" || r.Lease && !certBlocks, certProblem},
 		{r.Lease, cmp.Or(op.Node.Awaiting(), noLease)},
 		{r.CaughtUp, notCaughtUp},
 		{op.Node.Serving(), op.whyNotServing()},
@@ -58,6 +60,9 @@ func (op *Operator) Ready() api.Readiness {
 	}
 	if op.Members.IsWitness() {
 		r.Notes = append(r.Notes, "this node is a witness, and takes no clients")
+	}
+	if certProblem != "" && r.Lease && !certBlocks {
+		r.Notes = append(r.Notes, certProblem)
 	}
 	r.Notes = append(r.Notes, op.closedListenerNotes()...)
 	if failure, _ := op.Apply.FileStatus(); failure != "" {
@@ -140,7 +145,8 @@ func isCaughtUp(st consensus.Status) bool { return st.Incarnation != 0 && st.Exc
 
 // AcceptsClients reports whether the node would take new clients if it had a lease.
 func (op *Operator) AcceptsClients() bool {
-	return op.Node.Serving() && op.drains.phase() == "" && !op.Members.IsWitness() && !op.Node.RefusesAll()
+	_, certBlocks := op.checkOwnCerts()
+	return op.Node.Serving() && op.drains.phase() == "" && !op.Members.IsWitness() && !op.Node.RefusesAll() && !certBlocks
 }
 
 func (op *Operator) whyNotServing() string {

@@ -3,6 +3,7 @@ package ops
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,6 +18,7 @@ import (
 	"github.com/mqcluster/mqcluster/cluster/membership"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
 // mergeRaftServers returns the state's members, sorted, with the servers and voting rights of the Raft
@@ -50,7 +52,7 @@ func (op *Operator) queryMember(ctx context.Context, m *logpb.Member, role strin
 	start := time.Now()
 	s, err := op.fetchStatus(ctx, m.Node)
 	if err != nil {
-		return out, nodeStatus{}
+		return out, nodeStatus{InvalidCert: alarm.InvalidCert{Refused: errors.Is(err, mtls.ErrExpired)}}
 	}
 	if m.Node != op.Cluster.Node() {
 		// The measurement can be off by half the round trip, so only the offset beyond that counts.

@@ -68,6 +68,8 @@ type nodeStatus struct {
 	LacksCAKey   bool          `json:"lacks_ca_key,omitempty"`
 	RefusedUsers string        `json:"refused_users,omitempty"`
 
+	InvalidCert alarm.InvalidCert `json:"invalid_cert,omitzero"`
+
 	// Only the leader sends these. They are those of consensus.Status.
 	Lagging    []string      `json:"lagging,omitempty"`
 	TooOld     []string      `json:"too_old,omitempty"`
@@ -93,7 +95,7 @@ func (op *Operator) handleStatus(context.Context, cluster.None) (nodeStatus, err
 	s.Troubles = op.ProblemLog.Troubles(alarm.DeviceName, alarm.SilencedDevices(op.Store.AlarmOptions(), time.Now())...)
 	s.Excluded, s.Lagging, s.TooOld, s.WallOffset = string(st.Excluded), st.Lagging, st.TooOld, st.WallOffset
 	s.Late, s.ReturnsIn = string(st.Late), st.ReturnsIn.Milliseconds()
-	s.HashWorkers = op.Auth.HashWorkers()
+	s.HashWorkers, s.InvalidCert = op.Auth.HashWorkers(), op.invalidCert()
 	s.DiskFree, s.DiskSize = op.Disk.Space()
 	s.MemoryUsed, s.MemoryLimit = op.Node.Memory()
 	s.ApplyFailed, s.ApplyCopy = op.Apply.FileStatus()
@@ -308,7 +310,7 @@ func (op *Operator) alarmInputs(reports []nodeStatus) alarm.Inputs {
 	for i, t := range reports {
 		f.Nodes[i] = alarm.NodeStatus{
 			SelfCheck: t.SelfCheck, History: t.History, Listeners: t.Listeners, CRLs: t.CRLs,
-			Clock:    t.clockOffset,
+			Clock: t.clockOffset, InvalidCert: t.InvalidCert,
 			Rejected: t.Rejected, Troubles: t.Troubles, Since: t.Alarms, SourcesDown: t.Sources,
 			SnapshotDamaged: t.SnapshotDamaged, MembersFile: t.MembersFile, ConfigFile: t.ConfigFile,
 			ApplyFailed: t.ApplyFailed, Secret: t.SecretID, Webhook: t.Webhook, RefusedUsers: t.RefusedUsers,

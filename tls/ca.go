@@ -260,6 +260,7 @@ type leafSpec struct {
 	dns      []string
 	ips      []net.IP
 	lifetime time.Duration
+	extends  string // see recordedSerial
 }
 
 // signLeaf issues a certificate for pub. It expires no later than the CA's own.
@@ -286,7 +287,7 @@ func (ca *CA) signLeaf(l leafSpec, pub crypto.PublicKey, now time.Time) (*x509.C
 	}
 	template := &x509.Certificate{
 		// x509 generates a random serial number of 20 octets.
-		Subject:               pkix.Name{Organization: []string{"mqcluster"}},
+		Subject:               pkix.Name{Organization: []string{"mqcluster"}, SerialNumber: l.extends},
 		NotBefore:             begin,
 		NotAfter:              end,
 		URIs:                  []*url.URL{l.entity.uri()},

@@ -117,36 +117,6 @@ func CheckIdentity(dir, clusterID string) (id string, err error) {
 	return id, err
 }
 
-// RenewExpired signs and saves a new certificate for the node key in dir, with the names of the old one. It is
-// for a voter that holds the CA key and restarts after its certificate has expired, when no peer accepts it.
-func RenewExpired(dir string, ca *CA, lifetime time.Duration, now time.Time) (*Identity, error) {
-	m, err := readMaterial(dir, false)
-	if err != nil {
-		return nil, err
-	}
-	certs, err := ParseCertificates(fileNode, m.Cert)
-	if err != nil {
-		return nil, err
-	}
-	id, err := nodeIDOf(certs[0], ca.clusterID)
-	if err != nil {
-		return nil, err
-	}
-	key, err := parseKey(fileNodeKey, m.Key, nil)
-	if err != nil {
-		return nil, err
-	}
-	csr, err := NewNodeRequest(key)
-	if err != nil {
-		return nil, err
-	}
-	m.Cert, err = ca.Sign(csr, Profile{Kind: KindNode, Name: id, Names: namesIn(certs[0]), Lifetime: lifetime}, now)
-	if err != nil {
-		return nil, err
-	}
-	return CreateIdentity(dir, ca.clusterID, m)
-}
-
 // parseMaterial parses and validates m, and also returns the node ID. The key must match the certificate,
 // which must be an unexpired node certificate of this cluster, signed by one of the CAs.
 func parseMaterial(m Material, clusterID string) (*credentials, string, error) {
@@ -299,7 +269,7 @@ func (i *Identity) Replace(certPEM, keyPEM, caPEM []byte) error {
 }
 
 // SetAllowed sets a callback that can reject a peer with a valid certificate, for example a removed or revoked
-// one. f gets the node ID and the certificate's Serial, and its error fails the handshake. It is called on
+// one. f gets the node ID and the certificate's recordedSerial, and its error fails the handshake. It is called on
 // both sides of every mesh handshake except a join, possibly before the peer has proved that it holds the
 // key. It must not block.
 func (i *Identity) SetAllowed(f func(nodeID, serial string) error) { i.allowed.Store(&f) }

@@ -108,7 +108,7 @@ func (i *Identity) verifyPeer(state tls.ConnectionState, protos []string, usage 
 		return "", err
 	}
 	if f := i.allowed.Load(); f != nil && *f != nil {
-		if err := (*f)(id, Serial(state.PeerCertificates[0])); err != nil {
+		if err := (*f)(id, recordedSerial(state.PeerCertificates[0])); err != nil {
 			return "", failWith(ErrRevoked, err)
 		}
 	}

@@ -179,13 +179,13 @@ func (a *Authority) CheckSigningKey() error {
 
 // signNodeWith signs a mesh or listener certificate for node id, records it, and returns it in PEM.
 func (a *Authority) signNodeWith(ctx context.Context, ca *mtls.CA, id string, r renewRequest) ([]byte, error) {
-	cert, err := ca.Sign(r.CSR, mtls.Profile{Kind: mtls.KindNode, Name: id, Names: r.Names, ForClients: r.ForClients}, a.wallTime())
+	now, kind, p := a.wallTime(), KindNode, mtls.Profile{Kind: mtls.KindNode, Name: id, Names: r.Names, ForClients: r.ForClients}
+	if r.ForClients {
+		kind, p.Lifetime = KindListener, listenerLifetime(a.store.EachCert, id, now)
+	}
+	cert, err := ca.Sign(r.CSR, p, now)
 	if err != nil {
 		return nil, fault.As(fault.Invalid, err)
-	}
-	kind := KindNode
-	if r.ForClients {
-		kind = KindListener
 	}
 	_, err = a.recordCert(ctx, cert, &logpb.CertPut{Subject: id, Kind: kind})
 	return cert, err

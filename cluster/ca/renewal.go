@@ -1,6 +1,7 @@
 package ca
 
 import (
+	"cmp"
 	"context"
 	"crypto"
 	"crypto/x509"
@@ -22,11 +23,15 @@ import (
 // renewBackoff serialises this node's certificate renewals, and delays them while the new certificates are
 // unusable. Each renewal adds a Raft log entry, and retrying does not fix a wrong clock or a bad disk.
 type renewBackoff struct {
-	mu          iolock.Mutex
-	failures    int       // consecutive unusable certificates
-	retryAt     time.Time // the end of the delay after the last failure
-	notBefore   time.Time // when the last certificate becomes valid; zero if it could not be installed
-	lastAttempt time.Time // only renewIfDue uses it, without mu
+	mu       iolock.Mutex
+	failures int           // consecutive unusable certificates
+	retryAt  time.Time     // the end of the delay after the last failure
+	skew     time.Duration // how far the cluster's wall time was ahead of this node's at the last request
+
+	// Only renewIfDue uses these, without mu.
+	lastAttempt    time.Time
+	lastSkew       time.Duration // like skew, when lastAttempt was last cleared
+	postdatedSince time.Time     // since when the mesh certificate has not been valid yet, or zero
 }
 
 // The delays between attempts to renew this node's certificates.
@@ -36,15 +41,18 @@ const (
 	maxRenewDelay      = 24 * time.Hour
 )
 
+const (
+	// minClockStep is the change between two clocks from which one of them counts as corrected.
+	minClockStep = time.Hour
+	// postdatedKeyLifetime is how long a mesh certificate that is not valid yet is kept, which is as long as any other.
+	postdatedKeyLifetime = mtls.DefaultNodeLifetime * 2 / 3
+)
+
 var errRenewBackoff = errors.New("the last certificate that the leader signed was unusable on this node; the request will be retried later")
 
 // recordResult extends the backoff if installing a new certificate failed with err, or if leaf is not valid
 // yet, and otherwise resets it. It returns err with a remedy. The caller holds mu.
 func (r *renewBackoff) recordResult(leaf *x509.Certificate, err error) error {
-	r.notBefore = time.Time{}
-	if err == nil {
-		r.notBefore = leaf.NotBefore
-	}
 	if now := time.Now(); err != nil || now.Before(leaf.NotBefore) {
 		r.retryAt = now.Add(backoff.Policy{First: minRenewDelay, Max: maxRenewDelay}.Delay(r.failures))
 		r.failures++
@@ -57,11 +65,27 @@ func (r *renewBackoff) recordResult(leaf *x509.Certificate, err error) error {
 	return nil
 }
 
-// isWaiting reports whether a renewal must wait. clusterWall is the time on which the voters' clocks agree, or zero if it
-// is unknown. The wait ends if those clocks have been set back to before the last certificate. The caller holds mu.
-func (r *renewBackoff) isWaiting(clusterWall time.Time) bool {
-	wasSetBack := !clusterWall.IsZero() && clusterWall.Before(r.notBefore)
-	return r.failures > 0 && time.Now().Before(r.retryAt) && !wasSetBack
+// mayRequest reports whether a certificate may be requested now. skew is how far the cluster's wall time is ahead of this
+// node's. The delay ends when either clock has been corrected. The caller holds mu.
+func (r *renewBackoff) mayRequest(skew time.Duration) bool {
+	if r.failures > 0 && time.Now().Before(r.retryAt) && (skew-r.skew).Abs() < minClockStep {
+		return false
+	}
+	r.skew = skew
+	return true
+}
+
+// isMeshCertDue is needsRenewal for the mesh certificate. Nodes accept one that is not valid yet, so that is no reason
+// to replace it soon: if it is the clocks that are behind, the new one would have expired once they are corrected.
+func (r *renewBackoff) isMeshCertDue(leaf *x509.Certificate, now time.Time) bool {
+	if !now.Before(leaf.NotBefore) {
+		r.postdatedSince = time.Time{}
+		return needsRenewal(leaf, now)
+	}
+	if r.postdatedSince.IsZero() {
+		r.postdatedSince = now
+	}
+	return now.Sub(r.postdatedSince) >= postdatedKeyLifetime
 }
 
 // renewRequest asks the leader to sign a certificate for the calling node.
@@ -92,11 +116,7 @@ func (a *Authority) handleRenew(ctx context.Context, r renewRequest) ([]byte, er
 
 // requestCert asks the leader to sign this node's mesh or listener certificate. The caller holds renewal.mu.
 func (a *Authority) requestCert(ctx context.Context, key crypto.Signer, forClients bool) ([]byte, error) {
-	var clusterWall time.Time
-	if stamp := a.store.Stamp(); stamp != 0 {
-		clusterWall = a.store.Wall(stamp)
-	}
-	if a.renewal.isWaiting(clusterWall) {
+	if !a.renewal.mayRequest(time.Until(a.loggedTime())) {
 		return nil, errRenewBackoff
 	}
 	csr, err := mtls.NewNodeRequest(key)
@@ -171,8 +191,8 @@ func (a *Authority) switchToCA(ctx context.Context, pin string) error {
 	return nil
 }
 
-// needsRenewal reports whether a certificate is close to expiry, or is not valid yet. The latter was signed
-// while a clock was ahead, and clients reject it.
+// needsRenewal reports whether a certificate is close to expiry, or is not valid yet. The latter may have been
+// signed while a clock was ahead, and clients then reject it.
 func needsRenewal(leaf *x509.Certificate, now time.Time) bool {
 	return now.Before(leaf.NotBefore) || !now.Before(mtls.RenewAt(leaf))
 }
@@ -180,8 +200,18 @@ func needsRenewal(leaf *x509.Certificate, now time.Time) bool {
 // renewIfDue is the periodic task that renews this node's listener and mesh certificates when they need it.
 func (a *Authority) renewIfDue(ctx context.Context) {
 	now := time.Now()
+	if skew := a.loggedTime().Sub(now); (skew - a.renewal.lastSkew).Abs() >= minClockStep {
+		a.renewal.lastSkew, a.renewal.lastAttempt = skew, time.Time{} // The voters' clocks are corrected one by one.
+	}
+	if a.isInvalid(a.identity.Leaf(), hasExpired) && now.Sub(a.renewal.lastAttempt) >= renewRetryInterval {
+		err := a.renewExpired()
+		if a.logRenewal("the node's expired certificate", err); err != nil {
+			defer func() { a.renewal.lastAttempt = now }() // A connection to the leader may still be open.
+		}
+	}
 	leaf, _ := a.identity.Server()
-	server, mesh := leaf != nil && needsRenewal(leaf, now), needsRenewal(a.identity.Leaf(), now) || a.identity.SharesKey()
+	server := leaf != nil && needsRenewal(leaf, now)
+	mesh := a.renewal.isMeshCertDue(a.identity.Leaf(), now) || a.identity.SharesKey() || a.identity.IsSelfRenewed()
 	_, hasLeader := a.cluster.Leader()
 	// A node without a valid certificate is useless, so the retry interval does not start without a leader.
 	if !server && !mesh || now.Sub(a.renewal.lastAttempt) < renewRetryInterval || !hasLeader {
@@ -224,22 +254,43 @@ func (a *Authority) RenewNode(ctx context.Context, r api.NodeCertRequest) ([]api
 	return []api.Cert{listed(KindListener, server), listed(KindNode, a.identity.Leaf())}, nil
 }
 
-// RenewExpired renews the certificate of node id, which expired while the node was offline, with a CA key
-// from this keyring. It fails if there is none. The error includes expired, which is the original error.
-func (k *Keyring) RenewExpired(id string, expired error) (*mtls.Identity, error) {
+// renewExpired renews the expired mesh certificate of this running node with its own copy of the CA key. The leader
+// replaces that certificate with a recorded one as soon as the node can reach it again.
+func (a *Authority) renewExpired() error {
+	a.renewal.mu.Lock()
+	defer a.renewal.mu.Unlock()
+	defer a.RecheckTrust() // Expired listener certificates are dropped, and switchToCA requests new ones.
+	return a.keyring.withAnyCA(func(ca *mtls.CA) error { return a.identity.RenewExpired(ca, time.Now()) })
+}
+
+// withAnyCA calls sign with each CA whose key is on disk, until it succeeds. It returns errNoKey if there is none.
+func (k *Keyring) withAnyCA(sign func(*mtls.CA) error) error {
 	var errs []error
 	for _, pin := range k.pins() {
 		ca, err := k.Get(pin)
 		if err == nil {
-			var own *mtls.Identity
-			if own, err = mtls.RenewExpired(k.dir.TLS(), ca, 0, time.Now()); err == nil {
-				return own, nil
-			}
+			err = sign(ca)
+		}
+		if err == nil {
+			return nil
 		}
 		errs = append(errs, err)
 	}
-	if len(errs) > 0 {
-		return nil, errors.Join(append(errs, expired)...)
+	return cmp.Or(errors.Join(errs...), errNoKey)
+}
+
+// RenewExpired renews the certificate of node id, which expired while the node was offline, with a CA key
+// from this keyring. It fails if there is none. The error includes expired, which is the original error.
+func (k *Keyring) RenewExpired(id string, expired error) (own *mtls.Identity, err error) {
+	err = k.withAnyCA(func(ca *mtls.CA) (err error) {
+		own, err = mtls.RenewExpired(k.dir.TLS(), ca, 0, time.Now())
+		return err
+	})
+	if err == nil {
+		return own, nil
+	}
+	if !errors.Is(err, errNoKey) {
+		return nil, errors.Join(err, expired)
 	}
 	return nil, fmt.Errorf("the certificate of node %s expired while the node was offline, and the node has no CA key to renew it: correct this machine's clock if it is wrong; otherwise empty %s and run mqcluster join ADDRESS --token TOKEN --replace %s (%w)", id, k.dir, id, expired)
 }

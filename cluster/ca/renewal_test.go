@@ -3,9 +3,13 @@ package ca
 import (
 	"crypto/x509"
 	"errors"
+	"math/big"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
 
 // What the leader signs is an entry of the log: a node that cannot use it asks a few
@@ -15,7 +19,7 @@ func TestRenewerPauses(t *testing.T) {
 		var r renewBackoff
 		asked := 0
 		try := func(ahead time.Duration, err error) {
-			if r.isWaiting(time.Now().Add(ahead)) {
+			if !r.mayRequest(ahead) {
 				return
 			}
 			asked++
@@ -35,28 +39,68 @@ func TestRenewerPauses(t *testing.T) {
 			t.Error("asked again at once after the disk was full")
 		}
 		time.Sleep(minRenewDelay)
-		try(-time.Hour, nil)
-		try(-time.Hour, nil)
+		try(-time.Minute, nil)
+		try(-time.Minute, nil)
 		if asked != 3 {
 			t.Errorf("asked %d times, want once after the pause and again at once", asked)
 		}
 	})
 }
 
-func TestRenewalWaitEndsWhenTheVotersClocksAreSetBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+func TestRenewalWaitEndsWhenAClockIsCorrected(t *testing.T) {
+	for name, tt := range map[string]struct {
+		skew time.Duration
+		err  error
+	}{
+		"the voters' clocks were ahead":  {48 * time.Hour, nil},
+		"the voters' clocks were behind": {-90 * day, errors.New("expired")},
+	} {
 		var r renewBackoff
-		now := time.Now()
-		postdated := &x509.Certificate{NotBefore: now.Add(48 * time.Hour)}
-		_ = r.recordResult(postdated, nil)
-		if !r.isWaiting(postdated.NotBefore.Add(time.Minute)) || !r.isWaiting(time.Time{}) {
-			t.Error("asks again although the next certificate would be no better")
+		r.mayRequest(tt.skew)
+		_ = r.recordResult(&x509.Certificate{NotBefore: time.Now().Add(tt.skew)}, tt.err)
+		if r.mayRequest(tt.skew + time.Minute) {
+			t.Errorf("%s: asks again although the next certificate would be no better", name)
 		}
-		if r.isWaiting(now) {
-			t.Error("waits although the voters' clocks are correct now")
+		if !r.mayRequest(0) {
+			t.Errorf("%s: waits although the clocks are correct now", name)
 		}
-		if _ = r.recordResult(postdated, errors.New("the disk is full")); !r.isWaiting(now) {
-			t.Error("asks again at once although the certificate could not be installed")
+		if _ = r.recordResult(nil, errors.New("the disk is full")); r.mayRequest(0) {
+			t.Errorf("%s: asks again at once although the certificate could not be installed", name)
 		}
-	})
+	}
+}
+
+const day = 24 * time.Hour
+
+func TestPostdatedMeshCertIsKeptAsLongAsAnyOther(t *testing.T) {
+	now := time.Now()
+	leaf := &x509.Certificate{SerialNumber: big.NewInt(1), NotBefore: now.Add(90 * day), NotAfter: now.Add(120 * day)}
+	var r renewBackoff
+	for _, step := range []struct {
+		day  time.Duration
+		want bool
+	}{{0, false}, {19, false}, {20, true}, {91, false}, {21, false}, {111, true}} {
+		if got := r.isMeshCertDue(leaf, now.Add(step.day*day)); got != step.want {
+			t.Errorf("on day %d, due is %v", step.day, got)
+		}
+	}
+}
+
+func TestListenerLifetime(t *testing.T) {
+	now := time.Unix(1_800_000_000, 0)
+	for name, tt := range map[string]struct {
+		kind, node   string
+		begins, want time.Duration
+	}{
+		"an ordinary renewal":     {KindListener, "a", -20 * day, 30 * day},
+		"the clocks are behind":   {KindListener, "a", 90 * day, 120 * day},
+		"they are years behind":   {KindListener, "a", 900 * day, 30 * day},
+		"another node's":          {KindListener, "b", 90 * day, 30 * day},
+		"a user of the same name": {KindClient, "a", 90 * day, 30 * day},
+	} {
+		old := &logpb.Cert{Kind: tt.kind, Subject: tt.node, NotBefore: now.Add(tt.begins).Unix(), NotAfter: now.Add(tt.begins + 30*day).Unix()}
+		if got := listenerLifetime(slices.Values([]*logpb.Cert{old}), "a", now); got != tt.want {
+			t.Errorf("%s: %v, want %v", name, got, tt.want)
+		}
+	}
 }

@@ -49,17 +49,8 @@ func TestClockWasAhead(t *testing.T) {
 	}
 
 	for _, n := range c.Nodes {
-		var config *tls.Config
-		var err error
-		harness.Await(t, harness.Patience, func() bool {
-			roots, _ := n.Bundle()
-			config = &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{device}}
-			var conn *tls.Conn
-			if conn, err = harness.DialTLS(t, n.TLS, config); err == nil {
-				conn.Close()
-			}
-			return err == nil
-		}, func() string { return "node " + n.ID + " has no certificate that is valid now: " + err.Error() })
+		config := &tls.Config{Certificates: []tls.Certificate{device}}
+		awaitHandshake(t, n, config)
 		reader := harness.Login{Address: n.TLS, TLS: config}.Must(t, harness.Clean("reader"))
 		reader.Sub(rawmqtt.Sub("kept", 1))
 		if got := reader.Messages(1, harness.Patience); string(got[0].Payload) != "from then" {
@@ -72,6 +63,51 @@ func TestClockWasAhead(t *testing.T) {
 	}
 	c.Options.Ahead = 0
 	c.Grow(1)[0].WaitReady(harness.Patience)
+}
+
+// TestClockCorrectedAfterBoot boots all nodes with an early date, which is then corrected. Without a restart, every node
+// accepts devices, and the mesh makes new connections. After a gap of years, that takes new certificates.
+func TestClockCorrectedAfterBoot(t *testing.T) {
+	harness.ParallelWithShiftedClock(t)
+	c := harness.NewCluster(t, harness.Options{Wall: true})
+	for _, behind := range []time.Duration{90 * 24 * time.Hour, 3 * 365 * 24 * time.Hour} {
+		c.KillAll()
+		for _, n := range c.Nodes {
+			n.ShiftWall(-behind)
+		}
+		c.StartAll()
+		c.WaitWhole()
+		there := c.ClientTLS.Clone()
+		there.Time = func() time.Time { return time.Now().Add(-behind) }
+		for _, n := range c.Nodes {
+			awaitHandshake(t, n, there) // It has replaced its certificates at the wrong date.
+		}
+		for _, n := range c.Nodes {
+			n.ShiftWall(0)
+		}
+		for _, n := range c.Nodes {
+			awaitHandshake(t, n, c.ClientTLS)
+		}
+		leader := c.Leader()
+		leader.Kill()
+		leader.Restart()
+		c.WaitWhole()
+	}
+}
+
+// awaitHandshake waits until a client that has the node's current CA certificates accepts it. It stores
+// those in config.
+func awaitHandshake(t *testing.T, n *harness.Node, config *tls.Config) {
+	t.Helper()
+	var err error
+	harness.Await(t, harness.Patience, func() bool {
+		config.RootCAs, _ = n.Bundle()
+		var conn *tls.Conn
+		if conn, err = harness.DialTLS(t, n.TLS, config); err == nil {
+			conn.Close()
+		}
+		return err == nil
+	}, func() string { return "node " + n.ID + " has no valid certificate: " + err.Error() })
 }
 
 // TestServingNodeWasOff has a node without the CA's key come back after its certificate

@@ -160,9 +160,12 @@ func (f *findings) checkNodeCert(config *config.Loaded) {
 	}
 	own, now := certs[0], time.Now()
 	switch due := mtls.RenewAt(own); {
-	case now.After(own.NotAfter) || now.Before(own.NotBefore):
+	case now.Before(own.NotBefore): // Other nodes accept it.
+		f.warn("certificate", fmt.Sprintf("the node's certificate is valid from %s, but the local time is %s", cli.UTCText(own.NotBefore), cli.UTCText(now)),
+			"correct the clock if it is wrong; otherwise run mqcluster cert renew --this-node")
+	case now.After(own.NotAfter):
 		f.fail("certificate", fmt.Sprintf("the node's certificate is valid from %s to %s, but the local time is %s", cli.UTCText(own.NotBefore), cli.UTCText(own.NotAfter), cli.UTCText(now)),
-			"correct the clock if it is wrong; otherwise start a voter, which renews its own certificate, or join the node again")
+			"correct the clock if it is wrong; otherwise a voter renews its own certificate while it runs, and another node must join again")
 	case now.Sub(due) > own.NotAfter.Sub(own.NotBefore)/10:
 		f.warn("certificate", fmt.Sprintf("the node's certificate was due for renewal on %s and expires on %s", cli.UTCText(due), cli.UTCText(own.NotAfter)), "renewal requires a leader that has the CA key: check mqcluster ca status and the server log")
 	default:

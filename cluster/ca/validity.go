@@ -1,0 +1,86 @@
+package ca
+
+import (
+	"context"
+	"crypto/x509"
+	"iter"
+	"time"
+
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	mtls "github.com/mqcluster/mqcluster/tls"
+)
+
+// InvalidCert describes a certificate of this node, from the cluster's CA, that has expired or is not valid yet.
+type InvalidCert struct {
+	ForClients          bool // it is the listener certificate, and not the mesh certificate
+	NotBefore, NotAfter time.Time
+	// OthersValid means that another node that is up and takes clients has a valid certificate.
+	OthersValid bool
+}
+
+// InvalidCert returns the certificate that this node has failed to renew in time, or nil. It does not block.
+func (a *Authority) InvalidCert() *InvalidCert { return a.invalid.Load() }
+
+// checkValidity is the periodic task that updates InvalidCert.
+func (a *Authority) checkValidity(context.Context) {
+	var found *InvalidCert
+	if leaf := a.identity.Leaf(); a.isInvalid(leaf, hasExpired) {
+		found = &InvalidCert{NotBefore: leaf.NotBefore, NotAfter: leaf.NotAfter}
+	} else if leaf, _ := a.identity.Server(); leaf != nil && a.isInvalid(leaf, isOutsideValidity) {
+		found = &InvalidCert{ForClients: true, NotBefore: leaf.NotBefore, NotAfter: leaf.NotAfter}
+	}
+	if found != nil {
+		found.OthersValid = a.hasOtherValidNode(time.Now().Unix())
+	}
+	a.invalid.Store(found)
+}
+
+func hasExpired(leaf *x509.Certificate, at time.Time) bool { return at.After(leaf.NotAfter) }
+
+func isOutsideValidity(leaf *x509.Certificate, at time.Time) bool {
+	return at.Before(leaf.NotBefore) || hasExpired(leaf, at)
+}
+
+// isInvalid reports whether is holds by this node's clock, and by the cluster's too if the node has a lease. If only
+// this node's clock is wrong, its certificates are good, and it would sign bad ones.
+func (a *Authority) isInvalid(leaf *x509.Certificate, is func(*x509.Certificate, time.Time) bool) bool {
+	return is(leaf, time.Now()) && (!a.consensus.HasLease() || is(leaf, a.loggedTime()))
+}
+
+// loggedTime returns the wall time of the last applied entry, which the voters' clocks decide, or else the local time.
+func (a *Authority) loggedTime() time.Time {
+	if stamp := a.store.Stamp(); stamp != 0 {
+		return a.store.Wall(stamp)
+	}
+	return time.Now()
+}
+
+// hasOtherValidNode implements InvalidCert.OthersValid. A node gets a listener certificate only over a working mesh,
+// so that one stands for both.
+func (a *Authority) hasOtherValidNode(now int64) bool {
+	for c := range a.store.EachCert {
+		if c.Kind != KindListener || c.Subject == a.cluster.Node() || now < c.NotBefore || now > c.NotAfter {
+			continue
+		}
+		if m := a.cluster.Member(c.Subject); m.GetIncarnation() != 0 && !m.Witness {
+			return true
+		}
+	}
+	return false
+}
+
+// listenerLifetime returns the lifetime of a node's next listener certificate. If an earlier one is not valid yet, either
+// the clocks were ahead then or they are behind now. The next one lasts as long as that, so that clients accept it in both
+// cases, unless that is over a year: some clients refuse longer lifetimes.
+func listenerLifetime(certs iter.Seq[*logpb.Cert], node string, now time.Time) time.Duration {
+	lifetime := mtls.DefaultNodeLifetime
+	for c := range certs {
+		if c.Kind != KindListener || c.Subject != node || c.NotBefore <= now.Unix() {
+			continue
+		}
+		if left := time.Unix(c.NotAfter, 0).Sub(now); left <= mtls.DefaultLifetime {
+			lifetime = max(lifetime, left)
+		}
+	}
+	return lifetime
+}

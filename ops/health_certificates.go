@@ -1,0 +1,50 @@
+package ops
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/mqcluster/mqcluster/alarm"
+	"github.com/mqcluster/mqcluster/cluster/ca"
+	"github.com/mqcluster/mqcluster/config"
+)
+
+// checkOwnCerts describes a certificate that this node has failed to renew, or returns "". blocks means that the node is
+// therefore not ready. Files that the operator provides do not count, because all nodes usually share them.
+func (op *Operator) checkOwnCerts() (problem string, blocks bool) {
+	c := op.Authority.InvalidCert()
+	if c == nil {
+		return "", false
+	}
+	what, remedy := "certificate", "a voter renews it itself, and another node must join again"
+	if c.ForClients {
+		what, remedy = "certificate for clients", "see the server log"
+	}
+	now := time.Now()
+	problem = fmt.Sprintf("the node's %s is valid from %s to %s, but its clock shows %s: correct the clock if it is wrong; otherwise %s",
+		what, c.NotBefore.UTC().Format(time.RFC3339), c.NotAfter.UTC().Format(time.RFC3339), now.UTC().Format(time.DateOnly), remedy)
+	return problem, blocksClients(c, op.Config().Listeners, now)
+}
+
+// blocksClients reports whether clients are better off without a node that has an invalid certificate: either another node
+// has a valid one, or every listener presents an expired one. A site that still works is never taken off its load balancer.
+func blocksClients(c *ca.InvalidCert, listeners []config.Listener, now time.Time) bool {
+	presents := func(l config.Listener) bool { return l.Secure() && l.TLS.CertFile == "" }
+	switch {
+	case !c.ForClients:
+		return c.OthersValid
+	case !slices.ContainsFunc(listeners, presents):
+		return false
+	}
+	return c.OthersValid || now.After(c.NotAfter) && !slices.ContainsFunc(listeners, func(l config.Listener) bool { return !presents(l) })
+}
+
+// invalidCert returns what checkOwnCerts describes, for the alarms.
+func (op *Operator) invalidCert() alarm.InvalidCert {
+	c := op.Authority.InvalidCert()
+	if c == nil {
+		return alarm.InvalidCert{}
+	}
+	return alarm.InvalidCert{ForClients: c.ForClients, From: c.NotBefore, Until: c.NotAfter, Clock: time.Now()}
+}
