@@ -75,6 +75,12 @@ func (r *renewBackoff) mayRequest(skew time.Duration) bool {
 	return true
 }
 
+func (r *renewBackoff) reset() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.failures = 0
+}
+
 // isMeshCertDue is needsRenewal for the mesh certificate. Nodes accept one that is not valid yet, so that is no reason
 // to replace it soon: if it is the clocks that are behind, the new one would have expired once they are corrected.
 func (r *renewBackoff) isMeshCertDue(leaf *x509.Certificate, now time.Time) bool {
@@ -238,12 +244,11 @@ func (a *Authority) logRenewal(what string, err error) {
 
 // RenewNode renews this node's listener and mesh certificates now, ignoring any backoff, and returns them.
 func (a *Authority) RenewNode(ctx context.Context, r api.NodeCertRequest) ([]api.Cert, error) {
-	a.renewal.mu.Lock()
-	a.renewal.failures = 0
-	a.renewal.mu.Unlock()
+	a.renewal.reset()
 	if err := a.renewListenerCerts(ctx, r.NewKeys); err != nil {
 		return nil, err
 	}
+	a.renewal.reset()
 	if err := a.renewMeshCert(ctx); err != nil {
 		return nil, err
 	}

@@ -76,7 +76,8 @@ func TestCertificatesSurviveABootAtAnEarlierDate(t *testing.T) {
 func TestRunningNodesRenewExpiredCertificates(t *testing.T) {
 	inprocess.Test(t, func(t *testing.T) {
 		c := harness.NewCluster(t, harness.Options{})
-		voters, serving := c.Nodes, c.JoinWith("--serving-only")
+		voters := c.Running()
+		serving := c.JoinWith("--serving-only")
 		time.Sleep(15 * time.Second)
 		const left = 40 * time.Second
 		stepClocks(c, left-mtls.DefaultNodeLifetime)
