@@ -8,6 +8,7 @@ import (
 	"github.com/mqcluster/mqcluster/alarm"
 	"github.com/mqcluster/mqcluster/cluster/ca"
 	"github.com/mqcluster/mqcluster/config"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
 
 // checkOwnCerts describes a certificate that this node has failed to renew, or returns "". blocks means that the node is
@@ -24,20 +25,37 @@ func (op *Operator) checkOwnCerts() (problem string, blocks bool) {
 	now := time.Now()
 	problem = fmt.Sprintf("the node's %s is valid from %s to %s, but its clock shows %s: correct the clock if it is wrong; otherwise %s",
 		what, c.NotBefore.UTC().Format(time.RFC3339), c.NotAfter.UTC().Format(time.RFC3339), now.UTC().Format(time.DateOnly), remedy)
-	return problem, blocksClients(c, op.Config().Listeners, now)
+	return problem, blocksClients(c, op.othersValid.Load(), op.Config().Listeners, now)
 }
 
 // blocksClients reports whether clients are better off without a node that has an invalid certificate: either another node
 // has a valid one, or every listener presents an expired one. A site that still works is never taken off its load balancer.
-func blocksClients(c *ca.InvalidCert, listeners []config.Listener, now time.Time) bool {
+func blocksClients(c *ca.InvalidCert, othersValid bool, listeners []config.Listener, now time.Time) bool {
 	presents := func(l config.Listener) bool { return l.Secure() && l.TLS.CertFile == "" }
 	switch {
 	case !c.ForClients:
-		return c.OthersValid
+		return othersValid
 	case !slices.ContainsFunc(listeners, presents):
 		return false
 	}
-	return c.OthersValid || now.After(c.NotAfter) && !slices.ContainsFunc(listeners, func(l config.Listener) bool { return !presents(l) })
+	return othersValid || now.After(c.NotAfter) && !slices.ContainsFunc(listeners, func(l config.Listener) bool { return !presents(l) })
+}
+
+// hasOtherValidNode reports whether the node self has an invalid certificate, and another could take its clients. If
+// its mesh certificate has expired, the others do not answer, but it has seen in the handshake whether theirs have.
+func hasOtherValidNode(self string, members []*logpb.Member, reports []nodeStatus) bool {
+	i := slices.IndexFunc(members, func(m *logpb.Member) bool { return m.Node == self })
+	if i < 0 || reports[i].InvalidCert.Until.IsZero() {
+		return false
+	}
+	cannotAsk := !reports[i].InvalidCert.ForClients
+	for j, r := range reports {
+		isValid := r.InvalidCert == alarm.InvalidCert{}
+		if m := members[j]; isValid && m.Incarnation != 0 && !m.Witness && (r.Ready || cannotAsk && r.Now == 0) {
+			return true
+		}
+	}
+	return false
 }
 
 // invalidCert returns what checkOwnCerts describes, for the alarms.

@@ -225,8 +225,9 @@ type Operator struct {
 	shedRPC    *cluster.RPC[shedRequest, shedResponse]
 	clockRPC   *cluster.RPC[api.ClockRequest, api.ClockReading]
 
-	drains    drainTracker
-	rejoinErr atomic.Pointer[error] // see CannotRejoin
+	drains      drainTracker
+	othersValid atomic.Bool           // the last result of hasOtherValidNode; the alarms renew it every few seconds
+	rejoinErr   atomic.Pointer[error] // see CannotRejoin
 
 	ctx    context.Context //nolint:containedctx // it ends with Close
 	cancel context.CancelFunc

@@ -159,6 +159,9 @@ func (op *Operator) queryMembers(ctx context.Context) (api.Status, []nodeStatus)
 		wg.Go(func() { out.Members[i], reports[i] = op.queryMember(ctx, m, roles[m.Node]) })
 	}
 	wg.Wait()
+	if ctx.Err() == nil {
+		op.othersValid.Store(hasOtherValidNode(out.Node, members, reports))
+	}
 	markLeaderFindings(out.Members, reports)
 	out.Quorum = alarm.Judge(&out).Quorum == api.QuorumOK
 	markBrokenLinks(&out, reports)

@@ -89,7 +89,6 @@ type Authority struct {
 	secretsMu    sync.Mutex   // serialises RefreshSecrets
 	certGauge    *prometheus.GaugeVec
 	postdated    atomic.Bool // see HasPostdatedCerts
-	invalid      atomic.Pointer[InvalidCert]
 
 	orphansRevoked bool // revokeOrphanedCerts has completed; only it uses this field
 
@@ -141,7 +140,6 @@ func (a *Authority) Run(ctx context.Context) {
 		{voterPollInterval, a.fetchMissingKey},
 		{trustPollInterval, a.runLeaderTasks},
 		{time.Second, a.renewIfDue},
-		{time.Second, a.checkValidity},
 		{time.Second, a.recordPresentedCerts},
 		{time.Minute, a.updateCertGauge},
 	} {

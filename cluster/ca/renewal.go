@@ -26,7 +26,7 @@ type renewBackoff struct {
 	mu       iolock.Mutex
 	failures int           // consecutive unusable certificates
 	retryAt  time.Time     // the end of the delay after the last failure
-	skew     time.Duration // how far the cluster's wall time was ahead of this node's at the last request
+	skew     time.Duration // how far the cluster's wall time was ahead of this node's when that last changed
 
 	// Only renewIfDue uses these, without mu.
 	lastAttempt    time.Time
@@ -68,11 +68,10 @@ func (r *renewBackoff) recordResult(leaf *x509.Certificate, err error) error {
 // mayRequest reports whether a certificate may be requested now. skew is how far the cluster's wall time is ahead of this
 // node's. The delay ends when either clock has been corrected. The caller holds mu.
 func (r *renewBackoff) mayRequest(skew time.Duration) bool {
-	if r.failures > 0 && time.Now().Before(r.retryAt) && (skew-r.skew).Abs() < minClockStep {
-		return false
+	if (skew - r.skew).Abs() >= minClockStep {
+		r.skew, r.retryAt = skew, time.Time{}
 	}
-	r.skew = skew
-	return true
+	return r.failures == 0 || !time.Now().Before(r.retryAt)
 }
 
 func (r *renewBackoff) reset() {

@@ -61,7 +61,7 @@ func TestRenewalWaitEndsWhenAClockIsCorrected(t *testing.T) {
 		if r.mayRequest(tt.skew + time.Minute) {
 			t.Errorf("%s: asks again although the next certificate would be no better", name)
 		}
-		if !r.mayRequest(0) {
+		if first, second := r.mayRequest(0), r.mayRequest(0); !first || !second { // There are two listener certificates.
 			t.Errorf("%s: waits although the clocks are correct now", name)
 		}
 		if _ = r.recordResult(nil, errors.New("the disk is full")); r.mayRequest(0) {

@@ -1,7 +1,6 @@
 package ca
 
 import (
-	"context"
 	"crypto/x509"
 	"iter"
 	"time"
@@ -14,25 +13,17 @@ import (
 type InvalidCert struct {
 	ForClients          bool // it is the listener certificate, and not the mesh certificate
 	NotBefore, NotAfter time.Time
-	// OthersValid means that another node that is up and takes clients has a valid certificate.
-	OthersValid bool
 }
 
 // InvalidCert returns the certificate that this node has failed to renew in time, or nil. It does not block.
-func (a *Authority) InvalidCert() *InvalidCert { return a.invalid.Load() }
-
-// checkValidity is the periodic task that updates InvalidCert.
-func (a *Authority) checkValidity(context.Context) {
-	var found *InvalidCert
+func (a *Authority) InvalidCert() *InvalidCert {
 	if leaf := a.identity.Leaf(); a.isInvalid(leaf, hasExpired) {
-		found = &InvalidCert{NotBefore: leaf.NotBefore, NotAfter: leaf.NotAfter}
-	} else if leaf, _ := a.identity.Server(); leaf != nil && a.isInvalid(leaf, isOutsideValidity) {
-		found = &InvalidCert{ForClients: true, NotBefore: leaf.NotBefore, NotAfter: leaf.NotAfter}
+		return &InvalidCert{NotBefore: leaf.NotBefore, NotAfter: leaf.NotAfter}
 	}
-	if found != nil {
-		found.OthersValid = a.hasOtherValidNode(time.Now().Unix())
+	if leaf, _ := a.identity.Server(); leaf != nil && a.isInvalid(leaf, isOutsideValidity) {
+		return &InvalidCert{ForClients: true, NotBefore: leaf.NotBefore, NotAfter: leaf.NotAfter}
 	}
-	a.invalid.Store(found)
+	return nil
 }
 
 func hasExpired(leaf *x509.Certificate, at time.Time) bool { return at.After(leaf.NotAfter) }
@@ -53,20 +44,6 @@ func (a *Authority) loggedTime() time.Time {
 		return a.store.Wall(stamp)
 	}
 	return time.Now()
-}
-
-// hasOtherValidNode implements InvalidCert.OthersValid. A node gets a listener certificate only over a working mesh,
-// so that one stands for both.
-func (a *Authority) hasOtherValidNode(now int64) bool {
-	for c := range a.store.EachCert {
-		if c.Kind != KindListener || c.Subject == a.cluster.Node() || now < c.NotBefore || now > c.NotAfter {
-			continue
-		}
-		if m := a.cluster.Member(c.Subject); m.GetIncarnation() != 0 && !m.Witness {
-			return true
-		}
-	}
-	return false
 }
 
 // listenerLifetime returns the lifetime of a node's next listener certificate. If an earlier one is not valid yet, either
