@@ -114,6 +114,8 @@ SOAK_CLIENTS ?= 500000
 SOAK_RESTARTS ?= 16
 BACKLOG_MB ?= 3000
 BACKLOG_PAYLOAD ?= 10000
+FORGOTTEN_MB ?= 1000,10000
+FORGOTTEN_PAYLOAD ?= 10000
 SIM_SCHEDULES ?= 300
 SIM_SEED ?=
 
@@ -434,6 +436,11 @@ backlog.about   = measure disk usage and bytes written for a 3 GB backlog; BACKL
 backlog.env     = E2E_LONG=1 BACKLOG_MB='$(BACKLOG_MB)' BACKLOG_PAYLOAD='$(BACKLOG_PAYLOAD)' $(e2e)
 backlog.pattern = ^TestBacklog$$
 backlog.flags   = -timeout 1h
+
+forgotten.about   = measure a join, a backup, memory and latency beside a forgotten session of 1 and 10 GB (needs 50 GB of disk); FORGOTTEN_MB, FORGOTTEN_PAYLOAD
+forgotten.env     = E2E_LONG=1 FORGOTTEN_MB='$(FORGOTTEN_MB)' FORGOTTEN_PAYLOAD='$(FORGOTTEN_PAYLOAD)' $(e2e)
+forgotten.pattern = ^TestForgottenSession$$
+forgotten.flags   = -timeout 3h
 
 connectors.about    = run the long fault tests of bridges, sinks and presence (20 minutes; needs mosquitto, postgresql)
 connectors.env      = E2E_LONG=1 $(e2e)

@@ -58,10 +58,15 @@ func TestBacklog(t *testing.T) {
 
 // watchPeakDisk samples a directory until the function it returns is called.
 func watchPeakDisk(t *testing.T, dir string) func() int64 {
+	return watchPeak(t, func() int64 { return harness.AllocatedBytes(dir) })
+}
+
+// watchPeak calls sample until the function it returns is called, which gives the highest result.
+func watchPeak(t *testing.T, sample func() int64) func() int64 {
 	result := make(chan int64)
 	go func() {
 		for peak := int64(0); ; {
-			peak = max(peak, harness.AllocatedBytes(dir))
+			peak = max(peak, sample())
 			select {
 			case result <- peak:
 				return
