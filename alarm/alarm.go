@@ -15,14 +15,14 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/problems"
+	"github.com/mqcluster/mqcluster/internal/units"
 )
 
 // Inputs are the inputs, besides the cluster overview, from which alarms are derived.
 type Inputs struct {
 	Nodes   []NodeStatus // in the same order as the overview's nodes
 	Policy  *auth.Policy // has the descriptions of the users; may be nil
-	Limits  fsm.Limits
-	CAUntil time.Time // when the cluster's CA expires
+	CAUntil time.Time    // when the cluster's CA expires
 
 	Backups []api.BackupJob
 	// NeedsHistoryBackup is true if there are recorded messages that only a backup of the
@@ -77,6 +77,8 @@ type NodeStatus struct {
 	RefusedUsers string
 	// InvalidCert is zero unless it has failed to renew a certificate of its own.
 	InvalidCert InvalidCert
+	// Abandoned describes the offline sessions, if they are why its memory is low.
+	Abandoned *fsm.SessionSet
 	// Since is when it first saw each active alarm, by Key.
 	Since map[string]time.Time
 }
@@ -157,7 +159,6 @@ func Evaluate(o *api.Overview, f Inputs) []api.Alarm {
 	checkEndpoint(add, o, f.NoStandbyFor)
 	checkAcks(add, o, f.Nodes)
 	checkElections(add, f.Nodes)
-	checkTotalQueue(add, o, f.Limits)
 	checkCAKey(add, o, f.Nodes)
 	checkCAExpiry(add, o.At, f.CAUntil)
 	all = append(all, slices.Concat(clientAlarms(f.Nodes, f.Policy), connectorAlarms(o), authBackendAlarms(o, f.Nodes),
@@ -275,7 +276,12 @@ func checkNodeResources(add addFunc, r *api.NodeReport, n *NodeStatus) {
 		if n.RefusedUsers != "" {
 			refused = say("new clients and subscriptions are refused for the users that hold the most memory: %s", refusedUsers(n.RefusedUsers))
 		}
-		add(api.AlarmWarning, "memory_short", node, "Node %s is low on memory: %s. Add memory to the node, or raise limits.memory.", node, refused)
+		if set := n.Abandoned; set != nil {
+			add(api.AlarmWarning, "memory_short", node, "Node %s is low on memory: %s. On every node, %s is taken by %s. %s Otherwise add memory, or raise limits.memory.",
+				node, refused, units.Size(set.Size).Rounded(), describeSessions(set, false, nil), remedyForSessions(set))
+		} else {
+			add(api.AlarmWarning, "memory_short", node, "Node %s is low on memory: %s. Add memory to the node, or raise limits.memory.", node, refused)
+		}
 	}
 	if n.MaxClients > 0 && r.Clients > n.MaxClients-n.MaxClients/10 {
 		add(api.AlarmWarning, "connections_near_limit", node, "Node %s has %d of at most %d clients, so it cannot take over those of a node that fails: raise limits.max_connections, or add a node.", node, r.Clients, n.MaxClients)

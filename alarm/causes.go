@@ -33,6 +33,7 @@ var causes = map[string][]string{
 	consumerGone:    {clientsGone, clientsRefused},
 	shareStalled:    {clientsGone, shareFailing},
 	queueNearLimit:  {consumerStalled, consumerGone, devicesOffline, shareStalled, "connector_waiting", "connector_paused"},
+	queuesNearLimit: {consumerStalled, consumerGone, shareStalled, "connector_waiting", "connector_paused"},
 	messagesDropped: {consumerStalled, queueNearLimit, shareStalled, "link_broken"},
 
 	"connector_dropping": {"connector_waiting", "connector_paused", "connector_behind"},

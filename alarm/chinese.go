@@ -36,8 +36,6 @@ var chinese = map[string]string{
 		"15 分钟内进行了 %d 次选举，每次都会延迟所有消息：请检查投票节点的磁盘和 CPU，以及它们之间是否丢包。",
 	"Only %d of about %d clients are connected, and the others have lost their connections and stay away: check the load balancer, the firewall, DNS and the devices' network (mqcluster doctor --connect ADDRESS).": "" +
 		"约 %[2]d 个客户端中只有 %[1]d 个在线，其余的连接已中断且一直未恢复：请检查负载均衡器、防火墙、DNS 和设备所在的网络（mqcluster doctor --connect ADDRESS）。",
-	"All queues together have reached 80%% of the cluster's limit, at which the largest is trimmed: find it with mqcluster session list --sort queue, or raise queue.total_messages and queue.total_bytes.": "" +
-		"所有队列的总量已达到集群上限的 80%%，达到上限后最大的队列将被裁剪：请用 mqcluster session list --sort queue 找到它，或提高 queue.total_messages 和 queue.total_bytes。",
 	"No reachable node has the CA key, so certificates cannot be issued or renewed: bring a voter back, or restore the key from a backup that includes it.": "" +
 		"可访问的节点都没有 CA 私钥，因此无法签发或续期证书：请恢复一个投票节点，或从包含该私钥的备份中恢复。",
 	"In share group %s, %s, the oldest for %v. %s (mqcluster share show).": "" +
@@ -271,6 +269,43 @@ var chinese = map[string]string{
 	"Messages pile up for %s, cut off for several minutes: %s.": "%s已意外断开数分钟，消息正在堆积：%s。",
 	"Restart the program, or end its session if it is no longer needed (mqcluster session end).": "" +
 		"请重启该程序；如果不再需要，请结束其会话（mqcluster session end）。",
+	"Node %s is low on memory: %s. On every node, %s is taken by %s. %s Otherwise add memory, or raise limits.memory.": "" +
+		"节点 %[1]s 内存不足：%[2]s。每个节点都有 %[3]s 内存被以下会话占用：%[4]s。%[5]s否则请增加内存，或调高 limits.memory。",
+	"Queued messages take %d%% of %s (%s)%s. When it is full, messages are dropped or refused.": "" +
+		"排队的消息已占用%[2]s（%[3]s）的 %[1]d%%%[4]s。用满后，消息将被丢弃或拒绝。",
+	", and will fill it in about %s":                    "，预计约 %s后用满",
+	"queue.total_bytes":                                 "上限 queue.total_bytes",
+	"queue.total_messages":                              "上限 queue.total_messages",
+	"the quota of tenant %s":                            "租户 %s 的配额",
+	"%s The backlog that grows, now %s, is that of %s.": "%s正在增长的积压（现为 %s）属于：%s。",
+	"%s The largest backlog, %s, is that of %s.":        "%s最大的积压（%s）属于：%s。",
+	"Find the largest queues, and end those that are not needed (mqcluster session list --sort bytes).": "" +
+		"请找出最大的队列，并结束不再需要的会话（mqcluster session list --sort bytes）。",
+	"connector %s":                           "连接器 %s",
+	"share group %s":                         "共享订阅组 %s",
+	"session %s":                             "%s 的会话",
+	"sessions":                               "个会话",
+	"the refused messages of connector %s":   "连接器 %s 被拒绝的消息",
+	"the refused messages of share group %s": "共享订阅组 %s 被拒绝的消息",
+	"Retry them, or discard them (mqcluster %s refused --clear %s).": "" +
+		"请重试这些消息，或将其丢弃（mqcluster %s refused --clear %s）。",
+	"Make it deliver (mqcluster connector show %s), or remove it with its messages (mqcluster connector remove --force %[1]s).": "" +
+		"请恢复其投递（mqcluster connector show %s），或将其连同消息一起删除（mqcluster connector remove --force %[1]s）。",
+	"Start its workers, or discard its messages (mqcluster session purge %s).": "" +
+		"请启动其工作进程，或丢弃其消息（mqcluster session purge %s）。",
+	"Speed up its workers, or add more (mqcluster share show %s).": "" +
+		"请加快其工作进程，或增加工作进程（mqcluster share show %s）。",
+	"Speed up its client, or discard its messages (mqcluster session purge %s).": "" +
+		"请加快该客户端的处理，或丢弃其消息（mqcluster session purge %s）。",
+	"Bring its client back, or end the session (mqcluster session end %s).": "" +
+		"请让该客户端重新上线，或结束该会话（mqcluster session end %s）。",
+	"See whether they are abandoned (mqcluster session list --state offline %s), and if so, end them (mqcluster session end %[1]s).": "" +
+		"请确认这些会话是否已废弃（mqcluster session list --state offline %s），如是则将其结束（mqcluster session end %[1]s）。",
+	"at least %s":                         "至少 %s",
+	"%s of user %s":                       "用户 %[2]s 的 %[1]s",
+	"%s, connected but behind":            "%s，在线但处理不及",
+	"%s, offline since %s":                "%s，自 %s 起离线",
+	"%s, all offline, the first since %s": "%s，均已离线，最早的自 %s 起",
 	"The queue of %s has reached 80%% of its limit, at which the oldest messages are dropped: %s.": "" +
 		"%s的队列已达到上限的 80%%，达到上限后最早的消息将被丢弃：%s。",
 	"Find out why they are offline or slow, end an unused session, or raise queue.max_messages and queue.max_bytes.": "" +

@@ -52,12 +52,13 @@ type FleetCount struct {
 	Roles     []Overdue `json:"roles,omitempty"`
 	Histories []Overdue `json:"histories,omitempty"`
 	// Complete is always set. A node of 0.6.0 needs it to trust the following fields.
-	Complete   bool           `json:"complete,omitempty"`
-	Certs      Overdue        `json:"certs,omitzero"` // the times are those of the expiries, negated so that the earliest is first
-	FullQueues Overdue        `json:"full_queues,omitzero"`
-	Consumers  Overdue        `json:"consumers,omitzero"` // those that are gone
-	Groups     []StalledGroup `json:"groups,omitempty"`
-	Gone       *ClientLoss    `json:"gone,omitempty"`
+	Complete   bool            `json:"complete,omitempty"`
+	Certs      Overdue         `json:"certs,omitzero"` // the times are those of the expiries, negated so that the earliest is first
+	FullQueues Overdue         `json:"full_queues,omitzero"`
+	Consumers  Overdue         `json:"consumers,omitzero"` // those that are gone
+	Groups     []StalledGroup  `json:"groups,omitempty"`
+	Gone       *ClientLoss     `json:"gone,omitempty"`
+	Space      []SpaceShortage `json:"space,omitempty"`
 	// Keep lists offline devices whose records must not expire.
 	Keep []string `json:"-"`
 }
@@ -163,14 +164,14 @@ func fleetAlarms(f Inputs, now time.Time) (all []api.Alarm) {
 	if f.Fleet == nil {
 		otherKinds := []string{clientCertificates, queueNearLimit, shareStalled, clientsGone, consumerGone}
 		for _, rec := range f.Records {
-			if rec.Ended == 0 && (isFleetKind(rec.Kind) || slices.Contains(otherKinds, rec.Kind)) {
+			if rec.Ended == 0 && (isFleetKind(rec.Kind) || slices.Contains(otherKinds, rec.Kind) || isSpaceAlarm(rec.Kind, rec.About)) {
 				all = append(all, FromRecord(rec))
 			}
 		}
 		return all
 	}
 	all = slices.Concat(clientLossAlarms(f.Fleet.Gone), clientCertAlarms(f, now), fullQueueAlarms(f, f.Fleet.FullQueues),
-		goneConsumerAlarms(f, f.Fleet.Consumers), stalledGroupAlarms(f, now))
+		goneConsumerAlarms(f, f.Fleet.Consumers), stalledGroupAlarms(f, now), spaceAlarms(f))
 	for _, o := range f.Fleet.Roles {
 		all = append(all, offlineAlarm(&o, f.Policy))
 	}

@@ -163,10 +163,3 @@ func fullQueueAlarms(f Inputs, full Overdue) []api.Alarm {
 	a.Count, a.Devices = full.Count, full.names()
 	return []api.Alarm{a}
 }
-
-func checkTotalQueue(add addFunc, o *api.Overview, limits fsm.Limits) {
-	if isNearLimit(uint64(max(o.Counts.Stored, 0)), limits.TotalMessages) || isNearLimit(uint64(max(o.Counts.StoredBytes, 0)), limits.TotalBytes) {
-		add(api.AlarmWarning, "queues_near_limit", "", "All queues together have reached 80%% of the cluster's limit, at which the largest is trimmed: "+
-			"find it with mqcluster session list --sort queue, or raise queue.total_messages and queue.total_bytes.")
-	}
-}

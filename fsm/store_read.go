@@ -229,6 +229,14 @@ const (
 	filterTextCopies = 3 // in the subscription, the filter and the trie
 )
 
+// subscriptionBytes estimates the memory that the subscriptions of s take. It needs no lock.
+func (s *sess) subscriptionBytes() (bytes int) {
+	for _, n := range s.subList() {
+		bytes += subscriptionSize + filterTextCopies*len(n.Filter)
+	}
+	return bytes
+}
+
 // maxSessionsPerLock is how many sessions Holdings reads each time that it takes the apply lock.
 const maxSessionsPerLock = 1000
 
@@ -254,11 +262,7 @@ func (s *Store) Holdings() map[string]int64 {
 		some = some[:0]
 	}
 	for o := range s.scanVisible {
-		bytes := 0
-		for _, n := range o.subList() {
-			bytes += subscriptionSize + filterTextCopies*len(n.Filter)
-		}
-		if some = append(some, one{o, bytes}); len(some) == cap(some) {
+		if some = append(some, one{o, o.subscriptionBytes()}); len(some) == cap(some) {
 			add()
 		}
 	}

@@ -69,7 +69,7 @@ func (n *Node) openOperator(ctx context.Context) (err error) {
 		Node: ops.Node{
 			Endpoint: n.endpoint.Status,
 			Serving:  n.listeners.isAnyOpen, Closed: n.listeners.problems, Admitting: n.admitting.Load, Admit: n.updateAdmission, Awaiting: n.awaitedMembers,
-			ConfigProblem: n.reload.drift.describe, CheckRestart: n.checkRestart, RefusedUsers: n.pressure.refusedUsers,
+			ConfigProblem: n.reload.drift.describe, CheckRestart: n.checkRestart, RefusedUsers: n.pressure.refusedUsers, Abandoned: n.pressure.abandoned.Load,
 			FilesWanted: n.requiredFiles, PlanConfig: n.PlanConfig, ApplyConfig: n.ApplyConfig, GroupDevices: n.groupDevices,
 			Refusing: n.pressure.describeRefusals, RefusesAll: n.pressure.refusesAll, Memory: n.mem.usage, Dropped: n.queues.total.Load, Listeners: n.tls.list,
 			Rebuild: n.rebuild.restartDiverged, LastRebuild: n.rebuild.status,

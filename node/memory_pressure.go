@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/metricset"
 	"github.com/mqcluster/mqcluster/internal/wakeup"
 )
@@ -30,6 +31,7 @@ const (
 type memoryPressure struct {
 	n          *Node
 	heavyUsers atomic.Pointer[map[string]int64] // bytes by user; nil unless memory is low and was scanned
+	abandoned  atomic.Pointer[fsm.SessionSet]   // nil unless offline sessions are why memory is low
 }
 
 // isHeavyUser reports whether memory is low and user holds so much that its new clients are refused.
@@ -66,6 +68,7 @@ func (s *memoryPressure) watch(ctx context.Context) {
 		switch low := s.n.mem.low.Load(); {
 		case !low:
 			s.heavyUsers.Store(nil)
+			s.abandoned.Store(nil)
 			scanned = time.Time{}
 		case time.Since(scanned) > heavyScanInterval:
 			s.scanUsers()
@@ -82,6 +85,7 @@ func (s *memoryPressure) scanUsers() {
 	for user, bytes := range held {
 		all[user] += bytes
 	}
+	s.abandoned.Store(blameOffline(s.n.store.OfflineSessions(0), all, threshold))
 	maps.DeleteFunc(all, func(_ string, bytes int64) bool { return bytes < threshold })
 	was := s.heavyUsers.Swap(&all)
 	for user, bytes := range all {
@@ -96,6 +100,19 @@ func (s *memoryPressure) scanUsers() {
 	if len(all) == 0 && (was == nil || len(*was) > 0) {
 		s.n.log.Warn("memory is low, and no single user holds a large share of it: refusing all new clients", "limit", s.n.mem.limit)
 	}
+}
+
+// blameOffline returns offline if those sessions are why memory is low: they take as much as makes a user heavy, and a
+// third of all that the users hold.
+func blameOffline(offline fsm.SessionSet, byUser map[string]int64, threshold int64) *fsm.SessionSet {
+	var all int64
+	for _, bytes := range byUser {
+		all += bytes
+	}
+	if int64(offline.Size) < max(threshold, all/3) {
+		return nil
+	}
+	return &offline
 }
 
 // describeRefusals returns a sentence that says which clients are refused because memory is low, or "".

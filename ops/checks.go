@@ -80,7 +80,7 @@ func (op *Operator) advice(ctx context.Context) (all []api.Advice) {
 		add("alarm", fmt.Sprintf("the role %q is watched, but no user or device has it", role),
 			"correct alarms.offline_roles or alarms.offline_thresholds with mqcluster setting set")
 	}
-	return all
+	return append(all, adviseOnLeftovers(op.Store)...)
 }
 
 // unusedWatchedRoles returns the watched roles that no user has, and that no device has had through a JWT.

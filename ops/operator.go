@@ -82,6 +82,8 @@ type Node struct {
 	// RefusesAll reports whether it refuses every new client, and RefusedUsers otherwise lists the users.
 	Refusing, RefusedUsers func() string
 	RefusesAll             func() bool
+	// Abandoned describes the offline sessions if they are why memory is low, or returns nil.
+	Abandoned func() *fsm.SessionSet
 	// Memory returns the bytes in use and the node's memory limit, which is 0 if there is none.
 	Memory func() (used, limit uint64)
 	// Dropped returns the number of messages that were dropped because of a queue limit.
@@ -134,6 +136,7 @@ type State interface {
 	EachSession(yield func(fsm.SessionBrief) bool)
 	Limits() fsm.Limits
 	Members() []*logpb.Member
+	OfflineSessions(awayFor time.Duration) fsm.SessionSet
 	Policy() *auth.Policy
 	Reached() uint32
 	Setting(key string) (string, bool)

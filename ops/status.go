@@ -62,11 +62,12 @@ type nodeStatus struct {
 	ReturnsIn   int64  `json:"returns_in_ms,omitempty"`
 	HashWorkers int    `json:"hash_workers,omitempty"`
 
-	SlowAcksFor  time.Duration `json:"slow_acks_for,omitempty"`
-	Elections    int           `json:"elections,omitempty"`
-	MaxClients   int           `json:"max_clients,omitempty"`
-	LacksCAKey   bool          `json:"lacks_ca_key,omitempty"`
-	RefusedUsers string        `json:"refused_users,omitempty"`
+	SlowAcksFor  time.Duration   `json:"slow_acks_for,omitempty"`
+	Elections    int             `json:"elections,omitempty"`
+	MaxClients   int             `json:"max_clients,omitempty"`
+	LacksCAKey   bool            `json:"lacks_ca_key,omitempty"`
+	RefusedUsers string          `json:"refused_users,omitempty"`
+	Abandoned    *fsm.SessionSet `json:"abandoned,omitempty"`
 
 	InvalidCert alarm.InvalidCert `json:"invalid_cert,omitzero"`
 
@@ -100,6 +101,7 @@ func (op *Operator) handleStatus(context.Context, cluster.None) (nodeStatus, err
 	s.MemoryUsed, s.MemoryLimit = op.Node.Memory()
 	s.ApplyFailed, s.ApplyCopy = op.Apply.FileStatus()
 	s.SlowAcksFor, s.MaxClients, s.RefusedUsers = op.Broker.SlowAcksFor(), op.Config().Limits.MaxConnections, op.Node.RefusedUsers()
+	s.Abandoned = op.Node.Abandoned()
 	own := op.Alarms.Status()
 	s.Alarms, s.Offline, s.Webhook, s.Elections, s.LacksCAKey = own.FirstSeen, own.Fleet, own.Webhook, own.Elections, own.LacksCAKey
 	s.Webhook.Dashboard = op.dashboardURL(s.Closed)
@@ -303,7 +305,7 @@ func (op *Operator) overview(ctx context.Context) (api.Overview, []alarm.Webhook
 
 // alarmInputs collects what alarm.Evaluate needs in addition to the overview.
 func (op *Operator) alarmInputs(reports []nodeStatus) alarm.Inputs {
-	f := alarm.Inputs{Backups: op.backups.Jobs(), CAUntil: op.earliestCAExpiry(), Policy: op.Store.Policy(), Limits: op.Store.Limits()}
+	f := alarm.Inputs{Backups: op.backups.Jobs(), CAUntil: op.earliestCAExpiry(), Policy: op.Store.Policy()}
 	f.Nodes = make([]alarm.NodeStatus, len(reports))
 	f.Audit, f.ShareRefused = op.Store.AuditReach(), shares.RefusedCounts(op.Store)
 	f.Tenants, _ = op.Tenants.ListTenants(op.ctx) // It never fails.
@@ -316,7 +318,7 @@ func (op *Operator) alarmInputs(reports []nodeStatus) alarm.Inputs {
 			Clock: t.clockOffset, InvalidCert: t.InvalidCert,
 			Rejected: t.Rejected, Troubles: t.Troubles, Since: t.Alarms, SourcesDown: t.Sources,
 			SnapshotDamaged: t.SnapshotDamaged, MembersFile: t.MembersFile, ConfigFile: t.ConfigFile,
-			ApplyFailed: t.ApplyFailed, Secret: t.SecretID, Webhook: t.Webhook, RefusedUsers: t.RefusedUsers,
+			ApplyFailed: t.ApplyFailed, Secret: t.SecretID, Webhook: t.Webhook, RefusedUsers: t.RefusedUsers, Abandoned: t.Abandoned,
 			SlowAcksFor: t.SlowAcksFor, Elections: t.Elections, MaxClients: t.MaxClients, LacksCAKey: t.LacksCAKey,
 		}
 	}

@@ -16,7 +16,7 @@ import (
 )
 
 // These limits, in bytes, let several devices fit into a chat message.
-const maxName, maxDescription = 64, 120
+const maxName, maxDescription, maxArgument = 64, 120, 100
 
 const timePattern = `\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ`
 
@@ -52,6 +52,23 @@ func quoteUnless(plain *regexp.Regexp, text string) (en, zh string) {
 		return text, text
 	}
 	return strconv.Quote(text), "“" + strings.ReplaceAll(escape.Line(text), "”", `\u201d`) + "”"
+}
+
+// Argument returns a name that somebody else has chosen as one word of a shell command. It returns placeholder instead if
+// the name would not reach the reader unchanged, or could be mistaken for the end of the command.
+func Argument(name, placeholder string) string {
+	if len(name) > maxArgument || strings.ContainsAny(name, `"“”()（）\`) || timeOrCommand.MatchString(name) || escape.Line(name) != name {
+		return placeholder
+	}
+	return escape.ShellWord(name)
+}
+
+// LastArgument is Argument for a name that is not the value of a flag, and so must not look like a flag.
+func LastArgument(name, placeholder string) string {
+	if strings.HasPrefix(name, "-") {
+		return "-- " + Argument(name, placeholder)
+	}
+	return Argument(name, placeholder)
 }
 
 // List joins names in English and Chinese. more is the number of those that are left out.

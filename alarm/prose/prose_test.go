@@ -59,3 +59,14 @@ func TestFormatTimesLeavesNamesAlone(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
+
+func TestArgument(t *testing.T) {
+	for name, want := range map[string]string{
+		"dev-1": "dev-1", "a b": "'a b'", "$HOME;`x`": "'$HOME;`x`'", "it's": `'it'\''s'`, "水表": "'水表'", "-f": "-- -f",
+		"a)b": "NAME", `a"b`: "NAME", `a\`: "NAME", "a\nb": "NAME", "at-2026-01-02T03:04:05Z": "NAME", strings.Repeat("x", 101): "NAME",
+	} {
+		if got := LastArgument(name, "NAME"); got != want {
+			t.Errorf("%q gives %s, want %s", name, got, want)
+		}
+	}
+}

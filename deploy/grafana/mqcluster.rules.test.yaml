@@ -138,6 +138,22 @@ tests:
         eval_time: 12m
         exp_samples: [{labels: '{}', value: 1}]
 
+  # Queues: their number has no limit, and the alarm about their growth comes long before 80%.
+  - interval: 1m
+    input_series:
+      - {series: 'mqcluster_queue_stored_messages{instance="a"}', values: '90x30'}
+      - {series: 'mqcluster_queue_stored_bytes{instance="a"}', values: '10x30'}
+      - {series: 'mqcluster_queue_limit{instance="a",limit="total_messages"}', values: 'Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf'}
+      - {series: 'mqcluster_queue_limit{instance="a",limit="total_bytes"}', values: '100x30'}
+      - {series: 'mqcluster_cluster_alarms{instance="a",alarm="queues_near_limit"}', values: '0x15 1x15'}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="MqclusterQueuesNearLimit"})
+        eval_time: 12m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="MqclusterQueuesNearLimit",alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{labels: '{}', value: 1}]
+
   # Certificates: that of a node renews itself with ten days left, others do not.
   - interval: 4m
     input_series:

@@ -269,13 +269,18 @@ groups:
           description: 'A queue limit was reached or the messages expired, so the oldest were dropped.'
           runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclusterqueuesgiveup
       - alert: MqclusterQueuesNearLimit
-        expr: 'mqcluster_queue_stored_messages > on (job, namespace, cluster, instance) 0.8 * mqcluster_queue_limit{limit="total_messages"} or mqcluster_queue_stored_bytes > on (job, namespace, cluster, instance) 0.8 * mqcluster_queue_limit{limit="total_bytes"}'
+        expr: |
+          max by (job, namespace, cluster, instance) (
+            mqcluster_cluster_alarms{alarm="queues_near_limit"} > 0
+            or mqcluster_queue_stored_messages > on (job, namespace, cluster, instance) 0.8 * mqcluster_queue_limit{limit="total_messages"}
+            or mqcluster_queue_stored_bytes > on (job, namespace, cluster, instance) 0.8 * mqcluster_queue_limit{limit="total_bytes"}
+          )
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: 'queued messages on {{ $labels.instance }} have reached 80% of the cluster limit'
-          description: 'Subscribers are offline, or consume messages more slowly than they are published.'
+          summary: 'the space for queued messages on {{ $labels.instance }} is running out'
+          description: 'It is 80% full, or will be full within a day. mqcluster alarm list names the queue and the remedy.'
           runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclusterqueuesnearlimit
       - alert: MqclusterMessagesDropped
         expr: 'sum by (job, namespace, cluster, instance, reason) (rate(mqcluster_broker_dropped_messages_total{reason!~"expired|publish_denied|receive_denied"}[5m])) > 10'

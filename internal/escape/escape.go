@@ -78,6 +78,14 @@ func nextControl(text []byte) int {
 	return len(text)
 }
 
+// ShellWord quotes text, if necessary, so that a POSIX shell reads it as one word.
+func ShellWord(text string) string {
+	if text != "" && strings.Trim(text, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-+:,@%") == "" {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
+
 // Writer returns a writer that escapes like Text and then writes to w. A Write must not split a character.
 func Writer(w io.Writer) io.Writer { return writer{w} }
 

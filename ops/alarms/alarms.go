@@ -36,7 +36,7 @@ import (
 // State is the part of fsm.Store that the service reads.
 type State interface {
 	alarm.State
-	Alarms() fsm.Alarms
+	alarm.SpaceState
 	Departures() int64
 	Timeouts() (count int64, lastQuiet time.Duration)
 	DeviceCounts() (online, offline int)

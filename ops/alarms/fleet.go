@@ -20,6 +20,7 @@ type fleetCache struct {
 	nextCountAt time.Time
 	clients     alarm.ClientWatch
 	gone        *alarm.ClientLoss
+	space       alarm.SpaceWatch
 }
 
 // The next count is due after countPauseFactor times as long as the last one took, and after pausePerDevice for each
@@ -36,7 +37,7 @@ func (s *Service) countFleet(ctx context.Context) {
 	now, err := s.Clock()
 	if err != nil { // This node is not the leader.
 		w.count.Store(nil)
-		w.nextCountAt, w.clients, w.gone = time.Time{}, alarm.ClientWatch{}, nil
+		w.nextCountAt, w.clients, w.gone, w.space = time.Time{}, alarm.ClientWatch{}, nil, alarm.SpaceWatch{}
 		return
 	}
 	if limits == w.limits && options == w.options && began.Before(w.nextCountAt) {
@@ -46,6 +47,9 @@ func (s *Service) countFleet(ctx context.Context) {
 	online, offline := s.Store.DeviceCounts()
 	pause := max(countPauseFactor*time.Since(began), time.Duration(online+offline)*pausePerDevice)
 	w.limits, w.options, w.nextCountAt = limits, options, began.Add(min(pause, maxCountPause))
+	if err == nil {
+		count.Space, err = w.space.Poll(s.Store, began)
+	}
 	if err != nil {
 		if ctx.Err() == nil {
 			s.Logger.Warn("failed to check the devices, topics and queues for alarms", "err", err)

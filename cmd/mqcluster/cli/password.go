@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"golang.org/x/term"
 
+	"github.com/mqcluster/mqcluster/internal/escape"
 	"github.com/mqcluster/mqcluster/internal/textfile"
 )
 
@@ -150,9 +150,4 @@ func checkSecretLength(text []byte) ([]byte, error) {
 }
 
 // ShellQuote quotes text, if necessary, so that a POSIX shell reads it as one word.
-func ShellQuote(text string) string {
-	if text != "" && strings.Trim(text, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-+:,@%") == "" {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
-}
+func ShellQuote(text string) string { return escape.ShellWord(text) }

@@ -1,0 +1,181 @@
+package alarm
+
+import (
+	"strings"
+	"time"
+
+	"github.com/mqcluster/mqcluster/alarm/prose"
+	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/internal/moment"
+	"github.com/mqcluster/mqcluster/internal/units"
+	"github.com/mqcluster/mqcluster/mqtt/tenancy"
+)
+
+const (
+	queuesNearLimit = "queues_near_limit"
+	tenantQuota     = "tenant_quota"
+
+	// The cluster's alarm is critical once less than criticalTimeLeft is left. More than maxTimeLeft is not mentioned.
+	criticalTimeLeft = time.Hour
+	maxTimeLeft      = 90 * 24 * time.Hour
+)
+
+// alarm returns the alarm about the space.
+func (s QueueSpace) alarm(level string, text phrase) api.Alarm {
+	switch {
+	case s.Tenant != "":
+		return newAlarm(api.AlarmWarning, tenantQuota, "", s.Tenant+"/"+fsm.QuotaQueueBytes, text)
+	case s.InMessages:
+		return newAlarm(level, queuesNearLimit, "", "queue.total_messages", text)
+	}
+	return newAlarm(level, queuesNearLimit, "", "", text)
+}
+
+// isSpaceAlarm reports whether an alarm comes from a SpaceWatch.
+func isSpaceAlarm(kind, about string) bool {
+	return kind == queuesNearLimit || kind == tenantQuota && strings.HasSuffix(about, "/"+fsm.QuotaQueueBytes)
+}
+
+func (s QueueSpace) amount(n uint64) phrase {
+	if s.InMessages {
+		return plural(int64(n), "message", "messages")
+	}
+	return say("%s", units.Size(n).Rounded())
+}
+
+func spaceAlarms(f Inputs) (all []api.Alarm) {
+	for _, s := range f.Fleet.Space {
+		if !s.Undecided {
+			all = append(all, s.alarm(f.Policy))
+		} else if rec := f.Records.Active()[recordKey(new(s.Space.alarm(api.AlarmWarning, phrase{})))]; rec != nil {
+			all = append(all, FromRecord(rec))
+		}
+	}
+	return all
+}
+
+func (s *SpaceShortage) alarm(policy *auth.Policy) api.Alarm {
+	limit, level, left := say("queue.total_bytes"), api.AlarmWarning, phrase{}
+	if s.Space.Tenant != "" {
+		limit = say("the quota of tenant %s", s.Space.Tenant)
+	} else if s.Space.InMessages {
+		limit = say("queue.total_messages")
+	}
+	if s.Used < s.Limit && s.isFullWithin(maxTimeLeft, s.Growth) {
+		left = say(", and will fill it in about %s", roughDuration(time.Duration(float64(s.Limit-s.Used)/s.Growth)*time.Second))
+	}
+	if s.isFullWithin(criticalTimeLeft, s.Growth) {
+		level = api.AlarmCritical
+	}
+	text := say("Queued messages take %d%% of %s (%s)%s. When it is full, messages are dropped or refused.", 100*s.Used/s.Limit, limit, s.Space.amount(s.Limit), left)
+	if s.Queue == nil {
+		return withRemedy(s.Space.alarm(level, text), listQueues())
+	}
+	owner, remedy := describeQueue(s.Queue, policy)
+	if size := s.Space.amount(s.Queue.Held.Size); s.isFullWithin(2*spaceHorizon, s.Growth) {
+		text = say("%s The backlog that grows, now %s, is that of %s.", text, size, owner)
+	} else {
+		text = say("%s The largest backlog, %s, is that of %s.", text, size, owner)
+	}
+	a := withRemedy(s.Space.alarm(level, text), remedy)
+	if client := s.Queue.Held.Client; client != "" && s.Queue.ID.Group == "" {
+		a.Count, a.Devices = 1, []string{client}
+	}
+	return a
+}
+
+func listQueues() phrase {
+	return say("Find the largest queues, and end those that are not needed (mqcluster session list --sort bytes).")
+}
+
+// describeQueue names the owner of a backlog, and says how to end it.
+func describeQueue(q *fsm.LargeQueue, policy *auth.Policy) (owner, remedy phrase) {
+	id := q.ID
+	switch group := prose.LastArgument(id.Group, "GROUP"); {
+	case id.Connector != "" && id.Refused:
+		return say("the refused messages of connector %s", id.Connector), say("Retry them, or discard them (mqcluster %s refused --clear %s).", "connector", id.Connector)
+	case id.Connector != "":
+		return say("connector %s", id.Connector),
+			say("Make it deliver (mqcluster connector show %s), or remove it with its messages (mqcluster connector remove --force %[1]s).", id.Connector)
+	case id.Group != "" && id.Refused:
+		return say("the refused messages of share group %s", named(id.Group)), say("Retry them, or discard them (mqcluster %s refused --clear %s).", "share", group)
+	case id.Group != "" && q.Held.Client != "":
+		return say("share group %s", named(id.Group)), say("Start its workers, or discard its messages (mqcluster session purge %s).", clientArguments(q.Held.Client))
+	case id.Group != "":
+		return say("share group %s", named(id.Group)), say("Speed up its workers, or add more (mqcluster share show %s).", group)
+	}
+	return describeSessions(&q.Held, q.IsSample, policy), remedyForSessions(&q.Held)
+}
+
+// describeSessions says how many the sessions are, whose they are, and since when they are offline.
+func describeSessions(set *fsm.SessionSet, isSample bool, policy *auth.Policy) phrase {
+	who := plural(set.Count, "session", "sessions")
+	if isSample {
+		who = say("at least %s", who)
+	}
+	switch {
+	case set.Client != "":
+		who = say("session %s", namedDevice(policy, set.Client, set.User))
+	case set.User != "":
+		who = say("%s of user %s", who, named(set.User))
+	case set.Tenant != "":
+		who = say("%s of tenant %s", who, named(set.Tenant))
+	}
+	switch since := moment.FromMillis(set.Since).UTC().Format(time.RFC3339); {
+	case set.Since == 0:
+		return say("%s, connected but behind", who)
+	case set.Client != "":
+		return say("%s, offline since %s", who, since)
+	default:
+		return say("%s, all offline, the first since %s", who, since)
+	}
+}
+
+// DescribeSessions returns the English of describeSessions and of remedyForSessions, for mqcluster doctor.
+func DescribeSessions(set *fsm.SessionSet, isSample bool) (who, remedy string) {
+	return describeSessions(set, isSample, nil).en, remedyForSessions(set).en
+}
+
+// remedyForSessions gives the command that ends the sessions.
+func remedyForSessions(set *fsm.SessionSet) phrase {
+	switch {
+	case set.Client != "" && set.Since == 0:
+		return say("Speed up its client, or discard its messages (mqcluster session purge %s).", clientArguments(set.Client))
+	case set.Client != "":
+		return say("Bring its client back, or end the session (mqcluster session end %s).", clientArguments(set.Client))
+	case set.Since == 0:
+		return listQueues()
+	}
+	flags := tenantFlag(set.Tenant)
+	if set.User != "" {
+		flags += "--user " + prose.Argument(set.User, "USER") + " "
+	}
+	return say("See whether they are abandoned (mqcluster session list --state offline %s), and if so, end them (mqcluster session end %[1]s).",
+		flags+"--away-for "+roundAbsence(set.AwayFor))
+}
+
+// roundAbsence rounds d down to a value for --away-for. It is at least a minute, to spare a client that is reconnecting.
+func roundAbsence(d time.Duration) string {
+	rounded := "1m"
+	for _, step := range []string{"10m", "1h", "6h", "1d", "7d", "30d"} {
+		if length, _ := units.ParseDuration(step); d >= length { // The steps are valid.
+			rounded = step
+		}
+	}
+	return rounded
+}
+
+func tenantFlag(tenant string) string {
+	if tenant == "" {
+		return ""
+	}
+	return "--tenant " + tenant + " "
+}
+
+// clientArguments returns the arguments with which a command names a session.
+func clientArguments(stored string) string {
+	tenant, client := tenancy.SplitClientID(stored)
+	return tenantFlag(tenant) + prose.LastArgument(client, "CLIENT")
+}
