@@ -100,6 +100,8 @@ type Manager struct {
 	importer    *sessionimport.Importer
 	specCache   atomic.Pointer[map[string]cachedSpec]
 
+	running atomic.Int64 // len(runners), without the lock
+
 	mu           sync.Mutex
 	runners      map[string]*runner
 	unownedSince map[string]time.Time // by connector name
@@ -189,11 +191,19 @@ func (m *Manager) startRunner(name string, version uint64, rate spec.Rate) {
 	r.stopping, r.stop = context.WithCancel(ctx)
 	r.status.log = m.Logger.With("connector", name)
 	m.runners[name] = r
+	m.running.Add(1)
 	m.wg.Go(func() {
 		defer cancel()
 		r.run(ctx)
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		delete(m.runners, name)
+		m.running.Add(-1)
 	})
+}
+
+// memoryShare returns how many bytes of messages each connector on this node may hold, so that many with large backlogs
+// together hold about as much as the node's backlog. It does not block.
+func (m *Manager) memoryShare() int {
+	return m.Broker.Config().MaxBacklog / int(max(m.running.Load(), 1))
 }

@@ -184,7 +184,7 @@ func (r *runner) reportConnected(problem error) {
 func (r *runner) newBridge(s *spec.Spec) *bridge.Bridge {
 	return &bridge.Bridge{
 		Spec: s.MQTT, Cluster: r.m.clusterName(), Name: s.Name,
-		ClientID: r.m.bridgeClientID(s.Name), Pacer: r.pacer,
+		ClientID: r.m.bridgeClientID(s.Name), Pacer: r.pacer, InflightBytes: r.m.memoryShare,
 		Reject: r.rejectForBridge, OnRejecting: r.status.setRejecting, PreviousRules: previousRules(r.storedConnector()),
 		OnForwarded: r.countForwarded, OnReady: r.reportConnected, Migration: r.migration, Stop: r.stopping.Done(),
 		Store: r.m.Store, History: r.reuseRetainedHistory(s.MQTT), DefinedAt: session.Pos(r.version), OnSessionLost: r.status.recordSessionLost,

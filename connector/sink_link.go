@@ -26,6 +26,7 @@ func (r *runner) newSinkLink(target sink.Target, strict bool) *sinkLink {
 		Target: target, Queue: r, RetryClientID: fsm.RefusedClient(r.name), WallTime: r.m.Store.Wall,
 		OnWritten: r.status.countWritten, OnRejecting: r.status.setRejecting, Stop: r.stopping.Done(), StartSingle: r.startSingle, StrictOrder: strict,
 		ReadBackfill: r.backfillReader(), Failures: r.ambiguousFailures, Pacer: r.pacer, OnChecking: r.status.setChecking,
+		BufferBytes: func() int { return r.m.memoryShare() / 2 }, // The batch that is being written takes the other half.
 	}}
 }
 

@@ -46,6 +46,8 @@ type Bridge struct {
 	Stop <-chan struct{}
 	// Pacer is nil without a rate. It paces setUp's retained messages, and the local broker uses it afterwards.
 	Pacer *ratelimit.Pacer
+	// InflightBytes returns how much may be in flight to the remote broker, if that is less than usual. It may be nil.
+	InflightBytes func() int
 	// Migration is nil unless this bridge serves a live migration.
 	Migration *Migration
 

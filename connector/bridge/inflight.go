@@ -27,7 +27,8 @@ type pendingPubrel struct {
 // inflight tracks the packets that one side has been sent and has not acknowledged, and sizes the sender's
 // in-flight window. It keeps the messages in case that side rejects one.
 type inflight struct {
-	setWindow func(int) // of the sender; nil if that is the remote broker
+	setWindow func(int)  // of the sender; nil if that is the remote broker
+	maxBytes  func() int // Bridge.InflightBytes
 
 	mu                sync.Mutex
 	messages          map[uint16]inflightMessage
@@ -82,7 +83,7 @@ func (f *inflight) remove(id uint16) inflightMessage {
 
 func (f *inflight) updateWindowLocked() {
 	window := f.maxWindow
-	if f.bytes > maxInflightBytes || f.firstAlone && !f.anyAcked {
+	if f.bytes > maxInflightBytes || f.maxBytes != nil && f.bytes > f.maxBytes() || f.firstAlone && !f.anyAcked {
 		window = min(window, 1)
 	}
 	if window += f.held; f.closed {

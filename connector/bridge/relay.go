@@ -118,7 +118,7 @@ func (r *Relay) Run(conn SessionConn) error {
 	r.spareIDs = r.session.UnusedPacketIDs(r.link.ReceiveMaximum)
 	r.local = side{Conn: client.New(conn, codec.Version5), way: spec.Out, name: "this cluster", viaName: r.Cluster, maxPacket: conn.MaxPacket()}
 	r.remote = side{Conn: r.link.Conn, way: spec.In, name: "the remote broker", viaName: r.remoteViaName(r.link), maxPacket: r.link.MaxPacket}
-	r.remote.inflight.setWindow = conn.SetWindow
+	r.remote.inflight.setWindow, r.remote.inflight.maxBytes = conn.SetWindow, r.InflightBytes
 	if !r.link.SessionPresent {
 		// The remote broker starts its packet IDs again, and one still in use here would swallow a message.
 		if err := conn.ReleaseIncomingIDs(); err != nil {

@@ -12,6 +12,8 @@ const maxBufferBytes = 4 << 20
 // readBuffer holds the messages that arrive while a batch is being written.
 type readBuffer struct {
 	limit int
+	// share returns how many bytes the node has for this buffer. It may be nil.
+	share func() int
 	// filled is signalled when there may be messages or an error, and emptied when there may be free space.
 	filled, emptied chan struct{}
 
@@ -21,8 +23,8 @@ type readBuffer struct {
 	err      error
 }
 
-func newReadBuffer(limit int) *readBuffer {
-	return &readBuffer{limit: limit, filled: make(chan struct{}, 1), emptied: make(chan struct{}, 1)}
+func newReadBuffer(limit int, share func() int) *readBuffer {
+	return &readBuffer{limit: limit, share: share, filled: make(chan struct{}, 1), emptied: make(chan struct{}, 1)}
 }
 
 // fill adds messages from read, pausing while the buffer is full, until read fails or ctx ends.
@@ -55,7 +57,7 @@ func (t *readBuffer) put(m Message, err error) (full bool) {
 func (t *readBuffer) isFull() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return len(t.messages) >= t.limit || t.bytes >= maxBufferBytes
+	return len(t.messages) >= t.limit || t.bytes >= maxBufferBytes || t.share != nil && t.bytes > t.share()
 }
 
 // takeAll empties the buffer, appending its messages to to. It also returns the error that ended fill.

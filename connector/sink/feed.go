@@ -76,6 +76,8 @@ type Feed struct {
 	ReadBackfill func(context.Context) (playback.Page, error)
 	// Pacer is the one with which Target spaces its requests, or nil.
 	Pacer *ratelimit.Pacer
+	// BufferBytes returns how much may be read while a batch is written, if that is less than usual. It may be nil.
+	BufferBytes func() int
 
 	local     *client.Conn
 	unacked   []Message // in the order of reading
@@ -121,7 +123,7 @@ func (f *Feed) Run(conn SessionConn) error {
 	if f.local, f.batchSize = client.New(conn, codec.Version5), f.Target.MaxBatch(); f.StartSingle {
 		f.batchSize = 1
 	}
-	buf := newReadBuffer(max(f.Target.MaxBatch(), 64))
+	buf := newReadBuffer(max(f.Target.MaxBatch(), 64), f.BufferBytes)
 	reader.Go(func() { buf.fill(ctx, f.prependBackfill(ctx, f.readMessage)) })
 	for {
 		f.resizeWindow(conn, buf)
