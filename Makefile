@@ -442,6 +442,11 @@ forgotten.env     = E2E_LONG=1 FORGOTTEN_MB='$(FORGOTTEN_MB)' FORGOTTEN_PAYLOAD=
 forgotten.pattern = ^TestForgottenSession$$
 forgotten.flags   = -timeout 3h
 
+wake.about   = check that a node with 256 MiB serves 3,000 devices that wake up to their firmware (needs 7,000 open files, 3 GB of disk)
+wake.env     = E2E_LONG=1 $(e2e)
+wake.pattern = ^TestFleetWakesUp$$
+wake.flags   = -timeout 30m
+
 connectors.about    = run the long fault tests of bridges, sinks and presence (20 minutes; needs mosquitto, postgresql)
 connectors.env      = E2E_LONG=1 $(e2e)
 connectors.pattern  = ^Test(Connector|Presence)

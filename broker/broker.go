@@ -123,6 +123,7 @@ type Broker struct {
 
 	accounts        userAccounts
 	largePackets    *largePacketBudget
+	reads           *readBudget
 	lingerLimiter   *rate.Limiter // bytes read and discarded from all closing connections
 	retainedReaders atomic.Int32  // clients whose retained messages are being read
 	longScans       scanQueue     // schedules the long scans among those reads
@@ -222,6 +223,7 @@ func Open(ctx context.Context, cfg Config, deps Deps) (*Broker, error) {
 	b.lastLogged.seed = maphash.MakeSeed()
 	b.lingerLimiter = rate.NewLimiter(lingerRate, lingerRate/64)
 	b.largePackets = newLargePacketBudget(int64(cfg.MaxLargePackets))
+	b.reads = newReadBudget(cfg.MaxBacklog, cfg.MaxPacketSize)
 	b.ctx, b.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	b.bufPool.New = func() any { s := make([]byte, 0, bufSize); return &s }
 	b.proposalPool.New = func() any { return newPublishProposal(b) }

@@ -23,7 +23,7 @@ type Config struct {
 	// the limit follows from MaxBacklog.
 	MaxQueuedBytes int
 	// MaxBacklog is how many bytes may be queued in memory for all clients together. The fuller the backlog
-	// is, the less each client may queue.
+	// is, the less each client may queue. Its value at Open is also the size of the readBudget.
 	MaxBacklog int
 	// MessageRate and ByteRate limit the PUBLISH packets and bytes per second from one client, with a burst
 	// of one second. The broker reads a faster client more slowly. 0 means no limit.

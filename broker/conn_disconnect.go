@@ -65,6 +65,10 @@ func (b *Broker) connectionLost(err error) closeInfo {
 func (c *client) disconnect(s closeInfo) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.disconnectLocked(s)
+}
+
+func (c *client) disconnectLocked(s closeInfo) {
 	if s.lost {
 		c.out.sessionLost = true
 	}
@@ -76,6 +80,9 @@ func (c *client) disconnect(s closeInfo) {
 	}
 	c.out.closing = true
 	c.out.end = s
+	if s.reason == codec.ReasonQuotaExceeded {
+		countLostMessages(c)
+	}
 	c.out.discardQueued()
 	if c.out.open && c.version == 5 { // until then, the reader may be setting version
 		c.out.control = appendDisconnect(c.out.control, c, s)
@@ -276,6 +283,7 @@ func (c *client) closeAndWait() {
 	o.closed = true
 	o.receipts.close()
 	o.discardQueued()
+	o.reads.endWrite()
 	c.updateBacklog()
 	c.mu.Unlock()
 	c.releaseLargeBudget()

@@ -228,14 +228,15 @@ func (c *client) acksQoS0(s *session.Subscription) bool {
 }
 
 // appendPublish appends m to dst as a PUBLISH for c, with its remaining expiry, topic alias and origin. pos
-// is its Raft log position, or 0. The writer sends the rest of a large payload without copying it.
-func (c *client) appendPublish(dst []byte, m *session.Message, pos session.Pos, o codec.PublishOptions) []byte {
+// is its Raft log position, or 0, and read may be nil. The writer sends a large or shared payload without copying it.
+func (c *client) appendPublish(dst []byte, m *session.Message, pos session.Pos, read *storeRead, o codec.PublishOptions) []byte {
 	c.setRemainingExpiry(&c.b.clock, m, &o)
 	c.setTopicAlias(m.Topic, &o)
 	if len(o.SubscriptionIDs) > 1 && c.version == 5 && c.inProcess == nil && !c.b.deps.SeparateCopies() {
 		c.addToReport(&c.singleCopies, 1)
 	}
-	o.OmitPayload = len(m.Payload) > bufSize
+	read.holdForWrite()
+	o.OmitPayload = len(m.Payload) > bufSize || read != nil && read.isPooled && len(m.Payload) > smallRead
 	if c.inProcess != nil {
 		c.inProcess.pacer.Record()
 	}
@@ -248,7 +249,7 @@ func (c *client) appendPublish(dst []byte, m *session.Message, pos session.Pos, 
 		dst = codec.AppendPublish(dst, c.version, &withOrigin, o)
 	}
 	if o.OmitPayload {
-		return c.appendLarge(dst, m.Payload)
+		return c.appendLarge(dst, m.Payload, read)
 	}
 	return dst
 }

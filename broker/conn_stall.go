@@ -90,8 +90,8 @@ func (f *socketProgress) nextPoll(keepAlive int64) int64 {
 	return f.polledAt.Load() + timeout/pollsPerTimeout
 }
 
-// checkAlive disconnects a client whose keep alive has expired or, if it has none, that has accepted no data
-// for StallTimeout. now is a tick.
+// checkAlive disconnects a client whose keep alive has expired or that has accepted no data for StallTimeout,
+// if it has no keep alive or holds up others. now is a tick.
 func (c *client) checkAlive(now int64) {
 	keepAlive := c.keepAliveInForce()
 	c.flow.pollWriteProgress(c.sock.conn, now, keepAlive)
@@ -103,6 +103,9 @@ func (c *client) checkAlive(now int64) {
 	case keepAlive == 0 && stalled:
 		c.b.m.stalled.Inc()
 		c.evict(problems.Stalled, "the client has stopped accepting data and has no keep alive", "timeout", c.cfg.StallTimeout)
+	case stalled && holdsUpOthers(c):
+		c.b.m.stalled.Inc()
+		c.evict(problems.Stalled, "the client has stopped accepting data while others wait for the memory of its message", "timeout", c.cfg.StallTimeout)
 	case keepAlive == 0, !c.flow.isInactiveFor(c.sock.conn, now, keepAlive):
 	case stalled || !c.readerBlocked.Load(): // a reader that is blocked on a stalled writer is waiting for the client
 		c.b.m.timedOut.Inc()

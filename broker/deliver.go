@@ -130,7 +130,7 @@ func withoutClient(picks []fsm.Pick, client string) []fsm.Pick {
 }
 
 // offer adds the message at pos in the Raft log to c's send queue. If c cannot take it now, a durable message
-// stays in the stored queue and any other is dropped. mg combines c's matching subscriptions.
+// stays in the stored queue, and any other is lost. mg combines c's matching subscriptions.
 func (c *client) offer(pos session.Pos, mg *mergedSubs, enc *packetCache) {
 	m := enc.m
 	if mg.shared {
@@ -162,6 +162,7 @@ func (c *client) offer(pos session.Pos, mg *mergedSubs, enc *packetCache) {
 		}
 		extra = true
 		switch {
+		case c.out.closing: // An earlier copy did not fit.
 		case qos > 0 && durable:
 			c.offerDurable(pos, one, enc)
 		case qos > 0:
@@ -204,7 +205,7 @@ func (c *client) offerDurable(pos session.Pos, mg *mergedSubs, enc *packetCache)
 	c.pushMessage(msg)
 }
 
-// offerTransient queues a QoS 1 or 2 message that is not stored for the session, or drops it if the queue is full.
+// offerTransient queues a QoS 1 or 2 message that is not stored for the session, or ends the connection if the queue is full.
 func (c *client) offerTransient(mg *mergedSubs, enc *packetCache) {
 	if !c.checkDeliverable(enc.m, 1, mg) {
 		return
@@ -212,6 +213,7 @@ func (c *client) offerTransient(mg *mergedSubs, enc *packetCache) {
 	if !c.canQueueTransient(enc.m) {
 		c.countDrop(dropQueueFull, enc.m, 0)
 		c.addToReport(&c.droppedFull, 1)
+		disconnectSlowReader(c, "the client reads too slowly, and would have missed a message")
 		return
 	}
 	c.pushMessage(c.newOutMessage(mg, enc))

@@ -51,7 +51,7 @@ func (c *client) startWriter() {
 // wakeIfSendable wakes the writer if messages wait that an acknowledgement may have unblocked.
 func (c *client) wakeIfSendable() {
 	o := &c.out
-	if o.queue.len() > 0 || o.pending.canPop() || o.behind || o.retained.isActive() || o.replays.heldBytes() > 0 {
+	if o.queue.len() > 0 || o.pending.canPop() || o.behind || o.retained.isActive() || o.replays.needsWriter() {
 		c.wakeWriter()
 	}
 }
@@ -60,14 +60,24 @@ func (c *client) wakeIfSendable() {
 func (c *client) writeLoop() {
 	defer c.wg.Done()
 	defer c.recoverPanic()
-	buf := c.b.bufPool.Get().(*[]byte)
-	b := (*buf)[:0]
 	for {
-		var w writerTasks
-		var rest []byte
-		b, rest, w = c.nextWrite(b[:0])
-		if len(b) > 0 && (!c.writeSocket(b) || !c.writeInChunks(rest)) || w == (writerTasks{}) && len(b) == 0 {
-			break
+		buf := c.b.bufPool.Get().(*[]byte)
+		b, rest, w := c.nextWrite((*buf)[:0])
+		if cap(b) <= 2*bufSize {
+			*buf = b[:0]
+		}
+		// Thousands of writers may block at once, and must not each keep a whole buffer for a few bytes.
+		isCopied := w.isBulk && len(b) <= bufSize/2
+		if isCopied {
+			b = slices.Clone(b)
+			c.b.bufPool.Put(buf)
+		}
+		goesOn := len(b) == 0 && w != (writerTasks{}) || len(b) > 0 && c.writeSocket(b)
+		if !isCopied {
+			c.b.bufPool.Put(buf)
+		}
+		if !goesOn || !c.writeInChunks(rest) {
+			return
 		}
 		if w.submitQoS2 {
 			c.submitQoS2States()
@@ -77,17 +87,16 @@ func (c *client) writeLoop() {
 		}
 		if w.close {
 			c.sock.closeWrite()
-			break
+			return
 		}
-	}
-	if cap(b) <= 2*bufSize {
-		*buf = b[:0]
-		c.b.bufPool.Put(buf)
 	}
 }
 
 // writerTasks says what the writer must do after its next write, outside the client's lock.
-type writerTasks struct{ submitQoS2, catchUp, close bool }
+type writerTasks struct {
+	submitQoS2, catchUp, close bool
+	isBulk                     bool // the write has a large payload, or messages from the store
+}
 
 // nextWrite returns b filled with the packets to write now, the rest of the last packet if that is large, and
 // the writer's other tasks. If there is nothing to do, it marks the writer as stopped.
@@ -96,15 +105,17 @@ func (c *client) nextWrite(b []byte) (_, rest []byte, w writerTasks) {
 	defer c.mu.Unlock()
 	c.out.charge.releaseShared(c.out.sending)
 	c.out.sending = nil
+	c.out.reads.endWrite()
 	if c.out.awaitsRelease {
 		c.out.writing = false
 		return b, nil, w
 	}
 	b = c.fillBuffer(b)
 	rest, c.out.rest, w.close = c.out.rest, nil, c.out.closing
+	w.isBulk = rest != nil || c.out.reads.isWriting()
 	if !w.close {
 		w.submitQoS2 = len(c.out.unloggedSends) > 0
-		w.catchUp = len(b) < bufSize && c.shouldCatchUp()
+		w.catchUp = len(b) < bufSize && rest == nil && c.shouldCatchUp()
 	}
 	if w.close || len(b) == 0 && w == (writerTasks{}) {
 		c.out.writing, c.out.hungUp = false, w.close
@@ -112,13 +123,15 @@ func (c *client) nextWrite(b []byte) (_, rest []byte, w writerTasks) {
 	return b, rest, w
 }
 
-// appendLarge fills b with the start of data, and leaves the rest to be written in place, so that slow
-// receivers do not each hold a copy. b is then full, so no other packet can come in between.
-func (c *client) appendLarge(b, data []byte) []byte {
-	n := max(bufSize-len(b), 0)
-	c.out.sending, c.out.rest = data, data[n:]
-	c.chargeShared(data)
-	return append(b, data[:n]...)
+// appendLarge appends the start of data to b, and leaves the rest to be written in place, so that slow receivers do
+// not each hold a copy. No other packet may follow in b. read accounts for data, or else the backlog does.
+func (c *client) appendLarge(b, data []byte, read *storeRead) []byte {
+	const start = 256 // b must not be empty
+	if c.out.rest = data[start:]; read == nil {
+		c.out.sending = data
+		c.chargeShared(data)
+	}
+	return append(b, data[:start]...)
 }
 
 // writeInChunks writes rest in parts of bufSize, so that stall detection sees progress. It reports success.
@@ -190,7 +203,7 @@ func (c *client) fillBuffer(b []byte) []byte {
 		return b
 	}
 	var sent [3]int
-	for leased := false; len(b) < bufSize && (c.inProcess == nil || !c.inProcess.isHeldByPacer()); {
+	for leased := false; len(b) < bufSize && o.rest == nil && (c.inProcess == nil || !c.inProcess.isHeldByPacer()); {
 		if o.canSendQoS0(c.b.tick.Load()) {
 			b = c.appendNextQoS0(b, &sent[0])
 		} else if o.pending.canPop() {
@@ -229,7 +242,7 @@ func (c *client) fillBuffer(b []byte) []byte {
 func (c *client) canSendNext(leased *bool) bool {
 	o := &c.out
 	// A replay waits until the session has nothing else to send, and leaves a quarter of the Receive Maximum free.
-	if o.replays != nil && o.queue.len() == 0 && !o.behind && !o.retained.isActive() && o.inflight.len() < max(c.window*3/4, 1) {
+	if o.replays != nil && o.queue.len() == 0 && !o.behind && !o.retained.isActive() && o.inflight.len() < replayWindow(c.window) {
 		o.replays.enqueueOne(c, c.window)
 	}
 	o.member.recheckHeldJobs(c, &o.inflight, &c.b.clock)
@@ -275,9 +288,9 @@ func (c *client) appendNextQoS0(b []byte, sent *int) []byte {
 	o := &c.out
 	p := o.popQoS0()
 	c.b.latency.observe(c.b.latency.deliver, p.queuedAt)
-	shared := p.sharedData()
+	popped := p // appendQoS0Entry may replace the frames.
 	b, n := c.appendQoS0Entry(b, &p)
-	o.charge.releaseShared(shared)
+	o.releaseQoS0(popped)
 	*sent += n
 	return b
 }
@@ -390,13 +403,13 @@ func (c *client) appendQoS0Entry(b []byte, p *qos0Entry) ([]byte, int) {
 		c.tenant.countSent(p.n, codec.PayloadBytes(p.frames, c.version))
 	}
 	if len(p.frames) > bufSize {
-		return c.appendLarge(b, p.frames), p.n
+		return c.appendLarge(b, p.frames, nil), p.n
 	}
 	if p.m == nil {
 		return append(b, p.frames...), p.n
 	}
 	o := codec.PublishOptions{Retain: p.retain, SubscriptionIDs: p.ids}
-	return c.appendPublish(b, p.m, 0, o), 1
+	return c.appendPublish(b, p.m, 0, p.read, o), 1
 }
 
 // queueControl queues the control packet that appendPacket encodes, unless the connection is closing.

@@ -86,7 +86,7 @@ func (p *historyReplay) offer(r playback.Record) {
 		pl.startReading()
 	default:
 		r.Gap, r.GapReason, p.head = p.head.Gap, p.head.GapReason, playback.Cursor{After: r.Pos}
-		p.pushReady(r)
+		p.pushReady(readyRecord{Record: r})
 		pl.conn.updateBacklog()
 		pl.conn.wakeWriter()
 	}

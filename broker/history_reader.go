@@ -18,6 +18,7 @@ type clientReplays struct {
 	conn   replayConn
 	cond   *sync.Cond // client.cond, whose lock is client.mu
 	charge *backlogCharge
+	reads  *connReads
 	b      *Broker
 	id     string // of the client
 
@@ -59,7 +60,7 @@ func (c *client) ensureReplays() *clientReplays {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.out.replays == nil {
-		c.out.replays = &clientReplays{conn: c, cond: &c.cond, charge: &c.out.charge, b: c.b, id: c.id}
+		c.out.replays = &clientReplays{conn: c, cond: &c.cond, charge: &c.out.charge, reads: c.storeReads(), b: c.b, id: c.id}
 	}
 	return c.out.replays
 }
@@ -93,6 +94,14 @@ func (pl *clientReplays) heldBytes() int {
 	return pl.bytes + pl.count*entryOverhead
 }
 
+// needsWriter reports whether a replay can go on when the writer finds room in the client's window.
+func (pl *clientReplays) needsWriter() bool {
+	return pl != nil && (pl.count > 0 || pl.reads.isShort[fromHistory])
+}
+
+// replayWindow returns how much of a client's window its replays may fill.
+func replayWindow(window int) int { return max(window*3/4, 1) }
+
 // discardBuffered frees the replays' buffered messages when the connection closes, and keeps their cursors.
 func (pl *clientReplays) discardBuffered() {
 	if pl == nil {
@@ -106,20 +115,31 @@ func (pl *clientReplays) discardBuffered() {
 	}
 }
 
+// readyRecord is a buffered history message. read is nil if it came from an apply event, so that the backlog counts it.
+type readyRecord struct {
+	playback.Record
+	read *storeRead
+}
+
 // pushReady buffers a history message for sending, and adds it to the client's memory accounting.
-func (p *historyReplay) pushReady(r playback.Record) {
+func (p *historyReplay) pushReady(r readyRecord) {
 	pl := p.owner
 	p.ready.push(r)
 	pl.count++
 	pl.bytes += r.Message.Size()
-	pl.conn.chargeShared(r.Message.Payload)
+	if r.read.add(r.Message); r.read == nil {
+		pl.conn.chargeShared(r.Message.Payload)
+	}
 }
 
-func (p *historyReplay) popReady() playback.Record {
+// popReady removes the first buffered message. The caller must still remove it from its read.
+func (p *historyReplay) popReady() readyRecord {
 	r, pl := p.ready.pop(), p.owner
 	pl.count--
 	pl.bytes -= r.Message.Size()
-	pl.charge.releaseShared(r.Message.Payload)
+	if r.read == nil {
+		pl.charge.releaseShared(r.Message.Payload)
+	}
 	return r
 }
 
@@ -130,13 +150,14 @@ func (p *historyReplay) rewind() {
 		p.head = p.ready.at(0).Before()
 	}
 	for p.ready.len() > 0 {
-		p.popReady()
+		r := p.popReady()
+		r.read.remove(r.Message)
 	}
 }
 
 // nextToRead returns a replay that should read from the history now, or nil. The caller holds client.mu.
 func (pl *clientReplays) nextToRead() *historyReplay {
-	if pl.conn.isClosingLocked() || pl.count > historyPageSize/2 || pl.bytes > chunkBytes/2 ||
+	if pl.conn.isClosingLocked() || pl.count > historyPageSize/2 || pl.bytes > chunkBytes/2 || !pl.reads.mayRead(fromHistory) ||
 		pl.count > 0 && !pl.conn.canPrefetch(pl.heldBytes()+chunkBytes) {
 		return nil
 	}
@@ -162,18 +183,20 @@ func (pl *clientReplays) startReading() {
 // enough buffered. Each read waits in the scan queue, so all replays of a node together use at most one core.
 func (pl *clientReplays) historyLoop() {
 	for took := time.Duration(0); ; {
-		p, q := pl.awaitTurn(took)
+		p, q, read := pl.awaitTurn(took)
 		if p == nil {
 			return
 		}
 		began := time.Now()
-		page, err := pl.readPage(q)
+		page, err := pl.readPage(q, read)
 		if err != nil {
+			read.end()
 			pl.conn.disconnectAfterReadError("a history", err)
 			return
 		}
 		took = time.Since(began)
-		pl.bufferPage(p, q.From, &page)
+		pl.bufferPage(p, q.From, &page, read)
+		read.end()
 		if took > slowScanTime {
 			time.Sleep(min(took, maxHistoryPause))
 		}
@@ -182,7 +205,7 @@ func (pl *clientReplays) historyLoop() {
 
 // awaitTurn waits for the client's turn in the scan queue, and returns the replay to read and its query,
 // or nil if there is none. took is the duration of the previous read, because cheap readers go first.
-func (pl *clientReplays) awaitTurn(took time.Duration) (p *historyReplay, q playback.Query) {
+func (pl *clientReplays) awaitTurn(took time.Duration) (p *historyReplay, q playback.Query, read *storeRead) {
 	pl.cond.L.Lock()
 	queue := &pl.b.longScans
 	queue.join(pl.cond, time.Since(pl.b.start)+took*time.Duration(queue.len()))
@@ -192,7 +215,7 @@ func (pl *clientReplays) awaitTurn(took time.Duration) (p *historyReplay, q play
 	if pl.reading = p != nil; p != nil {
 		pl.nextRead++
 		q = playback.Query{Filters: []string{p.inner}, From: p.head, Limit: historyPageSize, Bytes: chunkBytes}
-		if !pl.conn.canPrefetch(pl.heldBytes() + chunkBytes) {
+		if read = pl.reads.begin(fromHistory); pl.reads.isShort[fromHistory] || !pl.conn.canPrefetch(pl.heldBytes()+chunkBytes) {
 			q.Limit, q.Bytes = initialChunk, backlogAllowance/2
 		}
 	}
@@ -200,26 +223,38 @@ func (pl *clientReplays) awaitTurn(took time.Duration) (p *historyReplay, q play
 	if p == nil {
 		queue.leaveAndWakeNext(pl.cond)
 	}
-	return p, q
+	return p, q, read
 }
 
-// readPage runs q, and then gives up the turn in the scan queue that awaitTurn acquired.
-func (pl *clientReplays) readPage(q playback.Query) (playback.Page, error) {
+// readPage runs q, and cuts the page before the first message for which read has no memory. It then gives up the turn in
+// the scan queue that awaitTurn acquired, so a node has only one page for which no memory is reserved.
+func (pl *clientReplays) readPage(q playback.Query, read *storeRead) (playback.Page, error) {
 	defer pl.b.longScans.leaveAndWakeNext(pl.cond)
-	return pl.b.deps.History.Read(q)
+	page, err := pl.b.deps.History.Read(q)
+	more := true
+	for i := range page.Records {
+		r, take := &page.Records[i], false
+		if more {
+			r.Message = new(*r.Message) // keep replaces the payload.
+			take, more = read.keep(r.Pos, r.Message)
+		}
+		if !take {
+			return playback.Page{Records: page.Records[:i], Next: r.Before()}, err
+		}
+	}
+	return page, err
 }
 
 // bufferPage adds a page that was read at cursor from to the replay's buffer, unless the replay has moved or
 // stopped meanwhile. The replay becomes live if the page reached the end of the history.
-func (pl *clientReplays) bufferPage(p *historyReplay, from playback.Cursor, page *playback.Page) {
+func (pl *clientReplays) bufferPage(p *historyReplay, from playback.Cursor, page *playback.Page, read *storeRead) {
 	pl.cond.L.Lock()
 	defer pl.cond.L.Unlock()
 	if pl.conn.isClosingLocked() || p.stopped || p.head != from {
 		return
 	}
 	for _, r := range page.Records {
-		r.Message = pl.b.backlog.dedupPayload(r.Message)
-		p.pushReady(r)
+		p.pushReady(readyRecord{r, read})
 	}
 	p.head = page.Next
 	p.live = page.Done && p.latest <= p.head.After
@@ -239,6 +274,9 @@ func (pl *clientReplays) bufferPage(p *historyReplay, from playback.Cursor, page
 // enqueueOne moves one buffered history message to the send queue. The caller holds client.mu.
 func (pl *clientReplays) enqueueOne(w replayWriter, window int) {
 	if pl.count == 0 {
+		if pl.reads.isShort[fromHistory] {
+			pl.startReading()
+		}
 		return
 	}
 	for range pl.all {
@@ -259,14 +297,17 @@ func (p *historyReplay) enqueueNext(w replayWriter, window int) bool {
 	// The limit on sent guards against a client that acknowledges every message except the first.
 	for p.ready.len() > 0 && p.sent.len() < 2*window {
 		r := p.popReady()
-		m, lost := p.newOutMessage(w, &r)
+		m, lost := p.newOutMessage(w, &r.Record)
 		if m.m != nil {
 			p.sent.push(m.replayed)
 			p.owner.b.m.historySent.Inc()
 			if r.Gap {
 				p.owner.b.m.historyGaps.Inc()
 			}
+			m.read = r.read
 			w.pushMessage(m)
+		}
+		if r.read.remove(r.Message); m.m != nil {
 			return true
 		}
 		if gap := r.Gap || lost; gap && p.ready.len() > 0 {

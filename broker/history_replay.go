@@ -52,7 +52,7 @@ type historyReplay struct {
 	// A message moves from the history to ready, and from there to sent until it is acknowledged.
 	// head is the cursor after the last message that was read.
 	head     playback.Cursor
-	ready    fifo[playback.Record]
+	ready    fifo[readyRecord]
 	sent     fifo[*replayAck]
 	reported playback.Cursor
 

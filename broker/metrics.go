@@ -94,6 +94,7 @@ func (m *metrics) registerBrokerCounters(b *Broker) {
 	value("kicked_total", "Connections closed by an operator.", &n.kicked, nil)
 	value("received_bytes_total", "Bytes read from clients.", &n.bytesIn, nil)
 	value("sent_bytes_total", "Bytes written to clients.", &n.bytesOut, nil)
+	value("read_waits_total", "Reads of queued, retained or recorded messages that had to wait for memory.", &b.reads.waits, nil)
 	for q := range 3 {
 		l := prometheus.Labels{"qos": strconv.Itoa(q)}
 		value("received_messages_total", "PUBLISH packets from clients.", &n.in[q], l)
@@ -102,6 +103,8 @@ func (m *metrics) registerBrokerCounters(b *Broker) {
 	m.GaugeFunc("connections", "Connected clients.", func() float64 { return float64(n.connected.Load()) })
 	m.GaugeFunc("subscriptions", "Subscriptions of connected clients.", func() float64 { return float64(n.subscriptions.Load()) })
 	m.GaugeFunc("history_subscriptions", "Subscriptions of connected clients to $history.", func() float64 { return float64(b.historySubs.count.Load()) })
+	m.GaugeFunc("read_bytes", "Memory reserved for messages that were read from disk and are not yet sent.", func() float64 { return float64(b.reads.reservedBytes()) })
+	m.GaugeFunc("reads_waiting", "Reads of queued, retained or recorded messages that are waiting for memory.", func() float64 { return float64(b.reads.waiting.Load()) })
 	m.GaugeFunc("queued_messages", "Messages in memory for connected clients.", func() float64 { q, _ := b.totalQueued(); return float64(q) })
 	m.GaugeFunc("queued_bytes", "Bytes in memory for connected clients.", func() float64 { _, n := b.totalQueued(); return float64(n) })
 }
@@ -115,7 +118,7 @@ func (b *Broker) totalQueued() (messages, bytes int) {
 		c.mu.Lock()
 		messages += c.out.qos0Count + c.out.queuedCount()
 		bytes += c.out.qos0Bytes + c.out.queueBytes
-		if c.out.inHasQueued = c.out.heldBytes() > 0; !c.out.inHasQueued {
+		if c.out.inHasQueued = c.out.heldBytes()+c.out.reads.queuedBytes() > 0; !c.out.inHasQueued {
 			b.hasQueued.Delete(c)
 		}
 		c.mu.Unlock()

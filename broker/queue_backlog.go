@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"bytes"
 	"cmp"
 	"sync"
 	"sync/atomic"
@@ -19,6 +18,8 @@ const (
 	qos0Allowance = 1000
 	// entryOverhead is the approximate memory of a queue entry beyond its message's Size, in bytes.
 	entryOverhead = 192
+	// prefetchEighths is how many eighths of the backlog may be used by messages that are also in the store.
+	prefetchEighths = 4
 	// minSharedPayload is the size in bytes from which a payload is counted once for all its receivers.
 	minSharedPayload = 1 << 10
 )
@@ -34,7 +35,6 @@ type backlog struct {
 
 	mu       sync.Mutex // is taken after client.mu
 	payloads map[*byte]*sharedPayload
-	byLength map[int]*sharedPayload // one payload of each length above bufSize, for dedupPayload
 }
 
 // sharedPayload is a payload that waits for several clients and is counted once, such as a firmware image.
@@ -59,9 +59,11 @@ type payloadUse struct {
 	n int
 }
 
-// heldBytes returns the memory that waits to be written to the client, with shared payloads in full.
+// heldBytes returns the memory that waits to be written to the client, with shared payloads in full. It leaves out
+// what the readBudget accounts for.
 func (o *outgoing) heldBytes() int {
-	return o.qos0Bytes + o.queueBytes + len(o.sending) + (o.qos0.len()+o.queue.len())*entryOverhead + o.replays.heldBytes()
+	all := o.qos0Bytes + o.queueBytes + len(o.sending) + (o.qos0.len()+o.queue.len())*entryOverhead + o.replays.heldBytes()
+	return max(all-o.reads.queuedBytes(), 0)
 }
 
 // canQueue reports whether one of the client's send queues may grow to bytes. A client may hold twice the
@@ -79,7 +81,7 @@ func (c *client) canQueue(bytes int) bool {
 // of the backlog, which leaves the rest for messages that would otherwise be lost.
 func (c *client) canPrefetch(bytes int) bool {
 	return bytes <= cmp.Or(c.cfg.MaxQueuedBytes, defaultQueueBytes) &&
-		(bytes <= backlogAllowance || bytes <= c.cfg.MaxBacklog/2-int(c.b.backlog.bytes.Load()) && !c.b.deps.NoMemoryFor(c.shareName()))
+		(bytes <= backlogAllowance || bytes <= c.cfg.MaxBacklog/8*prefetchEighths-int(c.b.backlog.bytes.Load()) && !c.b.deps.NoMemoryFor(c.shareName()))
 }
 
 // canQueueQoS0 reports whether n more QoS 0 messages, of size bytes in total, fit into the send queue.
@@ -92,11 +94,14 @@ func (c *client) canQueueQoS0(n, size int) bool {
 // canQueueDurable reports whether m, which is also in the session's stored queue, fits into the send queue.
 func (c *client) canQueueDurable(m *session.Message) bool {
 	n := c.out.queuedCount()
-	return n == 0 || n < c.cfg.MaxQueuedMessages && c.canPrefetch(c.out.queueBytes+m.Size())
+	if n == 0 {
+		return m.Size() <= smallRead || !c.b.isBacklogAbove(prefetchEighths)
+	}
+	return n < c.cfg.MaxQueuedMessages && c.canPrefetch(c.out.queueBytes+m.Size())
 }
 
 // canQueueTransient reports whether m, a QoS 1 or 2 message that is not stored for the session, fits into
-// the send queue. It is lost otherwise, so only memory limits these unless Config.MaxQueuedBytes is set.
+// the send queue. The connection ends otherwise, so only memory limits these unless Config.MaxQueuedBytes is set.
 func (c *client) canQueueTransient(m *session.Message) bool {
 	n := c.out.queuedCount()
 	return n == 0 || (n < c.cfg.MaxQueuedMessages || c.cfg.MaxQueuedBytes == 0) && c.canQueue(c.out.queueBytes+m.Size())
@@ -106,7 +111,7 @@ func (c *client) canQueueTransient(m *session.Message) bool {
 func (c *client) updateBacklog() {
 	o := &c.out
 	held := o.heldBytes()
-	if held > 0 && !o.inHasQueued && !o.closing {
+	if held+o.reads.queuedBytes() > 0 && !o.inHasQueued && !o.closing {
 		o.inHasQueued = true
 		c.b.hasQueued.Store(c, nil)
 	}
@@ -198,13 +203,10 @@ func (l *backlog) acquirePayload(data []byte) *sharedPayload {
 	p := l.payloads[&data[0]]
 	if p == nil {
 		if l.payloads == nil {
-			l.payloads, l.byLength = map[*byte]*sharedPayload{}, map[int]*sharedPayload{}
+			l.payloads = map[*byte]*sharedPayload{}
 		}
 		p = &sharedPayload{data: data}
 		l.payloads[&data[0]] = p
-		if len(data) > bufSize {
-			l.byLength[len(data)] = p
-		}
 		l.bytes.Add(int64(len(data)))
 	}
 	p.clients.Add(1)
@@ -219,26 +221,5 @@ func (l *backlog) releasePayload(p *sharedPayload) {
 		return
 	}
 	delete(l.payloads, &p.data[0])
-	if l.byLength[len(p.data)] == p {
-		delete(l.byLength, len(p.data))
-	}
 	l.bytes.Add(-int64(len(p.data)))
-}
-
-// dedupPayload returns a copy of m that points to an identical large payload which is already queued for
-// another client, or m if there is none. Each client reads its own copy from the store, so a fleet that
-// fetches one firmware image would otherwise hold it once per device.
-func (l *backlog) dedupPayload(m *session.Message) *session.Message {
-	if len(m.Payload) <= bufSize {
-		return m
-	}
-	l.mu.Lock()
-	p := l.byLength[len(m.Payload)]
-	l.mu.Unlock()
-	if p == nil || !bytes.Equal(p.data, m.Payload) {
-		return m
-	}
-	same := *m
-	same.Payload = p.data
-	return &same
 }

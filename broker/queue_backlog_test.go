@@ -53,7 +53,7 @@ func wantEmptyBacklog(t *testing.T, n *node) {
 	until(t, func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		return l.bytes.Load() == 0 && len(l.payloads)+len(l.byLength) == 0
+		return l.bytes.Load() == 0 && len(l.payloads) == 0 && n.broker.reads.reservedBytes() == 0
 	}, "the backlog counts what waits no more")
 }
 
@@ -111,18 +111,19 @@ func testCleanSessionUsesTheBacklog(t *testing.T) {
 	wantEmptyBacklog(t, n)
 }
 
-// A client alone cannot fill the backlog. It loses the newest messages, and stays connected.
+// A client alone cannot fill the backlog. It is disconnected when it would lose a message.
 func TestOneClientLeavesRoom(t *testing.T) { onVirtualTime(t, testOneClientLeavesRoom) }
 func testOneClientLeavesRoom(t *testing.T) {
 	n := sharing(t, Config{MaxBacklog: 3 << 20})
 	s := lagging(t, n, "s", "fw")
-	sent := connect(t, n, 5, "p").publishNumbered("fw", 100, 50_000)
-	if n.broker.isBacklogAbove(evictStartEighths) {
-		t.Errorf("%d bytes wait", n.broker.backlog.bytes.Load())
+	p := connect(t, n, 5, "p")
+	for range 100 {
+		if p.publishNumbered("fw", 1, 50_000); n.broker.isBacklogAbove(evictStartEighths) {
+			t.Fatalf("%d bytes wait", n.broker.backlog.bytes.Load())
+		}
 	}
 	until(t, func() bool { return strings.Contains(n.problemLog.String(), "buffer_full") }, "the loss is not reported")
-	s.wantMessages("fw", sent[:len(sent)-int(n.broker.Stats().Dropped)]...)
-	s.quiet()
+	s.closed(codec.ReasonQuotaExceeded)
 }
 
 // Messages that wait for many clients count once, and no writer has a copy of a large one.
@@ -153,7 +154,7 @@ func TestOneImageForMany(t *testing.T) {
 // Each client reads a retained image from the store, and one copy waits for all of them.
 func TestRetainedImageForMany(t *testing.T) { onVirtualTime(t, testRetainedImageForMany) }
 func testRetainedImageForMany(t *testing.T) {
-	n := sharing(t, Config{MaxBacklog: 4 << 20})
+	n := sharing(t, Config{MaxBacklog: 16 << 20})
 	p, image := connect(t, n, 5, "p"), strings.Repeat("x", 900_000)
 	p.publish("fw/a", "first", 1, true)
 	p.publish("fw/b", image, 1, true)
@@ -162,7 +163,7 @@ func testRetainedImageForMany(t *testing.T) {
 		all = append(all, lagging(t, n, fmt.Sprint("s", i), "fw/#"))
 		until(t, func() bool { _, bytes := n.broker.totalQueued(); return bytes > (i+1)*len(image) }, "the image does not wait")
 	}
-	if got := n.broker.backlog.bytes.Load(); got > 1<<20 {
+	if got := n.broker.reads.reservedBytes(); got > 1<<20 {
 		t.Errorf("%d bytes are counted", got)
 	}
 	for _, s := range all {
@@ -213,13 +214,15 @@ func testLargestHolderLoses(t *testing.T) {
 	n := sharing(t, Config{MaxBacklog: 6 << 20})
 	hog, other := lagging(t, n, "hog", "hog"), lagging(t, n, "other", "other")
 	p := connect(t, n, 5, "p")
-	p.publishNumbered("hog", 100, 50_000)
+	p.publishNumbered("hog", 80, 50_000)
 	sent := p.publishNumbered("other", 20, 50_000)
 	until(t, func() bool { return !n.broker.isBacklogAbove(evictStopEighths) }, "the backlog is not relieved")
 	other.wantMessages("other", sent...)
 	until(t, func() bool { return strings.Contains(n.problemLog.String(), "client=hog") }, "the loss is not reported")
-	hog.skipTo(packets.Publish)
-	hog.quiet() // it has lost messages, not its connection
+	hog.closed(codec.ReasonQuotaExceeded)
+	if lost := n.broker.Stats().Dropped; lost != 79 || !strings.Contains(n.problemLog.String(), "backlog_full") {
+		t.Errorf("%d are counted, want all but the one in flight; the log has %s", lost, n.problemLog.String())
+	}
 }
 
 // Many small holders of one user lose before a larger one of another user.

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -9,8 +10,8 @@ import (
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
-// A connection that is behind reads its session's stored queue in chunks. The number of messages in a
-// chunk adapts between minChunk and maxChunk, so that a chunk has about chunkBytes.
+// A connection that is behind reads its session's stored queue in chunks, which end with the message that reaches
+// chunkBytes. The number of messages that it asks for adapts to that, between minChunk and maxChunk.
 const (
 	minChunk     = 1
 	initialChunk = 32
@@ -23,7 +24,7 @@ const (
 func (c *client) shouldCatchUp() bool {
 	o := &c.out
 	return o.behind && !o.closing && o.queue.len() < max(o.chunkSize/2, 1) && c.canPrefetch(o.queueBytes) &&
-		(!o.retained.isActive() || !o.retained.deliveries[0].caughtUp)
+		(!o.retained.isActive() || !o.retained.deliveries[0].caughtUp) && c.storeReads().mayRead(fromQueue)
 }
 
 // markBehind makes the writer read the session's stored queue at least up to pos, where a message was added
@@ -39,14 +40,11 @@ func (c *client) markBehind(pos session.Pos) {
 // if that fails. It runs on the writer and may block on the store.
 func (c *client) catchUp() {
 	c.mu.Lock()
-	after, limit := c.out.readPos, c.out.chunkSize
+	c.out.reads.endWrite()
+	after, limit, read := c.out.readPos, c.out.chunkSize, c.storeReads().begin(fromQueue)
 	c.mu.Unlock()
-	v := c.b.deps.Log.View()
-	at := v.Pos()
-	queued, err := v.Queue(nil, c.id, after, limit)
-	if cerr := v.Close(); err == nil {
-		err = cerr
-	}
+	defer read.end()
+	queued, at, err := c.b.readQueue(c.id, after, limit, read)
 	if err != nil {
 		c.b.log.Error("failed to read a session's queue; disconnecting the client", "client", c.id, "err", err)
 		c.disconnect(closeInfo{reason: codec.ReasonUnspecifiedError, will: true, cause: fsm.ReasonServerError, detail: "the session's queue could not be read"})
@@ -64,12 +62,22 @@ func (c *client) catchUp() {
 	c.enforceGroupRules()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.enqueueChunk(queued, at, limit)
+	c.enqueueChunk(queued, at, limit, read)
+}
+
+// readQueue waits for a turn, and returns the messages of a client's stored queue that read keeps, and the position of the view.
+func (b *Broker) readQueue(id string, after session.Pos, limit int, read *storeRead) ([]fsm.Queued, session.Pos, error) {
+	defer takeTurn(b.reads.queueTurns)()
+	v := b.deps.Log.View()
+	v.SetKeeper(read.keep)
+	at := v.Pos()
+	queued, err := v.Queue(nil, id, after, limit)
+	return queued, at, errors.Join(err, v.Close())
 }
 
 // enqueueChunk queues the messages that catchUp read from a view at position at, adapts the chunk size, and
 // clears behind at the end of the stored queue. limit is how many were requested. The caller holds mu.
-func (c *client) enqueueChunk(queued []fsm.Queued, at session.Pos, limit int) {
+func (c *client) enqueueChunk(queued []fsm.Queued, at session.Pos, limit int, read *storeRead) {
 	o := &c.out
 	if o.closing || o.closed {
 		return
@@ -79,25 +87,21 @@ func (c *client) enqueueChunk(queued []fsm.Queued, at session.Pos, limit int) {
 	if o.retained.isActive() {
 		barrier = o.retained.deliveries[0].at
 	}
-	bytes := 0
 	for i := range queued {
 		if barrier != 0 && queued[i].Pos > barrier {
-			c.unblockRetained(queued[i].Pos - 1)
+			o.unblockRetained(queued[i].Pos - 1)
 			return
 		}
-		bytes += queued[i].Message.Size()
-		c.enqueueStored(&queued[i])
+		c.enqueueStored(&queued[i], read)
 	}
-	if bytes < chunkBytes {
-		o.chunkSize = min(o.chunkSize*2, maxChunk)
-	} else {
-		o.chunkSize = max(o.chunkSize/2, minChunk)
+	if o.chunkSize = min(o.chunkSize*2, maxChunk); read.isCut {
+		o.chunkSize = max(len(queued), minChunk)
 	}
 	switch {
-	case len(queued) >= limit, bytes >= fsm.QueueReadBytes:
+	case len(queued) >= limit, read.isCut:
 	case barrier != 0:
 		if at >= barrier {
-			c.unblockRetained(at)
+			o.unblockRetained(at)
 		}
 	default:
 		o.readPos = max(o.readPos, at)
@@ -111,23 +115,21 @@ func (c *client) enqueueChunk(queued []fsm.Queued, at session.Pos, limit int) {
 
 // unblockRetained lets all retained deliveries start whose SUBSCRIBE is at or before pos, up to which the
 // stored queue has been read. Each would otherwise cost a read that visits all the session's subscriptions.
-func (c *client) unblockRetained(pos session.Pos) {
-	o := &c.out
+func (o *outgoing) unblockRetained(pos session.Pos) {
 	for _, f := range o.retained.deliveries {
 		if f.at > pos {
 			break
 		}
 		o.readPos, f.caughtUp = max(o.readPos, f.at), true
 	}
-	c.cond.Broadcast()
+	o.retained.cond.Broadcast()
 }
 
 // enqueueStored adds the copies of a message from the session's stored queue to the send queue, or settles those
 // that the client must not get (No Local, permissions, expiry, size). The caller holds mu.
-func (c *client) enqueueStored(q *fsm.Queued) {
+func (c *client) enqueueStored(q *fsm.Queued, read *storeRead) {
 	o := &c.out
 	o.readPos = max(o.readPos, q.Pos)
-	q.Message = c.b.backlog.dedupPayload(q.Message)
 	isJob := false
 	if f := q.Subscriptions[0].Filter; isSharedFilter(f) && !fsm.IsDeposit(f) {
 		c.markMember(q.Pos, true)
@@ -149,7 +151,7 @@ func (c *client) enqueueStored(q *fsm.Queued) {
 	for i := range copies {
 		mg := &copies[i]
 		msg := outMessage{
-			m: q.Message, pos: q.Pos, copyID: mg.copyID(), qos: mg.deliveryQoS(q.Message), durable: true,
+			m: q.Message, read: read, pos: q.Pos, copyID: mg.copyID(), qos: mg.deliveryQoS(q.Message), durable: true,
 			retain: q.Message.Retain && mg.keepRetain, ids: mg.subIDs(), shared: mg.shared, isJob: isJob && !mg.denied,
 		}
 		msg.dup = q.Pos <= c.dupHorizon && msg.qos > 0

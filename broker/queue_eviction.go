@@ -5,8 +5,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/internal/wakeup"
+	"github.com/mqcluster/mqcluster/mqtt/codec"
 )
 
 // Slow-consumer eviction starts when the backlog exceeds evictStartEighths eighths of Config.MaxBacklog, and
@@ -60,7 +62,7 @@ func (b *Broker) evictLargest() bool {
 		if h.bytes < largest[0].bytes/2 || !b.isBacklogAbove(evictStopEighths) {
 			break // The first may be the largest again, so the candidates are chosen afresh.
 		}
-		h.c.dropOrDisconnect()
+		dropOrDisconnect(h.c)
 	}
 	return len(largest) > 0
 }
@@ -103,40 +105,45 @@ func sortLargestFirst(all []clientMemory) []clientMemory {
 	return all
 }
 
-// dropOrDisconnect frees a slow client's backlog. If the client still reads and has messages that can be
-// dropped, it loses up to half of them by size. Otherwise it is disconnected.
-func (c *client) dropOrDisconnect() {
+// dropOrDisconnect frees a slow client's backlog. If the client still reads and has QoS 0 messages, it loses those
+// until it holds half as much. Otherwise it is disconnected.
+func dropOrDisconnect(c *client) {
+	const why = "the server's backlog is full, and this client has the largest share of it"
 	stalled := c.flow.isStalled(c.b.tick.Load())
 	c.mu.Lock()
-	held := c.out.heldBytes()
-	done := held <= backlogAllowance || !stalled && c.dropOldest(held/2)
-	c.mu.Unlock()
-	if done {
+	held, wasClosing := c.out.heldBytes(), c.out.closing
+	if held <= backlogAllowance {
+		c.mu.Unlock()
 		return
 	}
-	if stalled {
-		c.b.m.stalled.Inc()
+	switch {
+	case wasClosing:
+		c.out.discardQueued()
+	case stalled, c.dropOldestQoS0(held / 2):
+	default:
+		c.reportSlowClient(problems.BacklogFull, why, "bytes", held)
+		disconnectSlowReader(c, why)
 	}
-	c.evict(problems.BacklogFull, "the server's backlog is full, and this client has the largest share of it", "bytes", held)
+	c.mu.Unlock()
+	if wasClosing {
+		c.closeSocketAsync() // The node needs the payload that disconnectSlowReader has left to the writer.
+	} else if stalled {
+		c.b.m.stalled.Inc()
+		c.evict(problems.BacklogFull, why, "bytes", held)
+	}
 }
 
-// dropOldest drops the oldest messages that are not stored, QoS 0 first, until the client holds at most keep
-// bytes. It reports whether it dropped any. The caller holds mu.
-func (c *client) dropOldest(keep int) bool {
+// dropOldestQoS0 drops the oldest QoS 0 messages until the client holds at most keep bytes. It reports whether it
+// dropped any. The caller holds mu.
+func (c *client) dropOldestQoS0(keep int) bool {
 	o, lost := &c.out, 0
 	for o.qos0.len() > 0 && o.heldBytes() > keep {
 		p := o.popQoS0()
-		o.charge.releaseShared(p.sharedData())
+		o.releaseQoS0(p)
 		c.countDroppedOut(dropQueueFull, p.n)
 		c.traceQoS0(StepDropped, &p, dropQueueFull)
 		c.out.receipts.recordDrop(dropQueueFull, p.m)
 		lost += p.n
-	}
-	for o.queue.len() > 0 && o.heldBytes() > keep && o.queue.at(0).isDroppable() {
-		m := o.queue.pop()
-		o.releaseBytes(&m)
-		c.countDrop(dropQueueFull, m.m, 0)
-		lost++
 	}
 	c.addToReport(&c.droppedFull, lost)
 	c.updateBacklog()
@@ -147,7 +154,30 @@ func (c *client) dropOldest(keep int) bool {
 	return lost > 0
 }
 
-// isDroppable reports whether m can be dropped from memory because no stored session state refers to it.
-func (m *outMessage) isDroppable() bool {
-	return !m.durable && !m.qos2Logged && m.retained == nil && m.replayed == nil && m.id == 0
+// disconnectSlowReader ends a connection whose QoS 1 and 2 messages do not fit into memory, so that the client knows
+// of the loss. Such a client needs time to come to the DISCONNECT, so it gets StallTimeout, and the payload that
+// is being written stays in the backlog. The caller holds mu, and c is not closing.
+func disconnectSlowReader(c *client, why string) {
+	sending := c.out.sending
+	c.disconnectLocked(closeInfo{reason: codec.ReasonQuotaExceeded, will: true, cause: fsm.ReasonLimit, text: why})
+	c.closeDeadline.Store(c.b.tick.Load() + int64(max(c.cfg.StallTimeout, closeTimeout)))
+	c.out.sending = sending
+	c.chargeShared(sending)
+}
+
+// countLostMessages counts and reports the queued QoS 1 and 2 messages that end with c's connection, because no stored
+// session state refers to them. The caller holds mu.
+func countLostMessages(c *client) {
+	count := func(q *fifo[outMessage]) {
+		for i := range q.len() {
+			if m := q.at(i); !m.durable && !m.qos2Logged && m.retained == nil && m.replayed == nil && m.id == 0 {
+				c.countDrop(dropQueueFull, m.m, 0)
+				c.addToReport(&c.droppedFull, 1)
+			}
+		}
+	}
+	count(&c.out.queue)
+	for _, f := range c.out.retained.deliveries {
+		count(&f.deferred)
+	}
 }

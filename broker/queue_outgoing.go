@@ -47,6 +47,7 @@ type outgoing struct {
 	// sending is the large payload or QoS 0 entry being written, and rest its part beyond the write buffer.
 	sending, rest []byte
 	charge        backlogCharge
+	reads         *connReads // nil until the connection reads from the store
 
 	retained      retainedSender
 	deferredCount int       // QoS 1 and 2 messages in the deferred queues of retained
@@ -100,6 +101,7 @@ type qos0Entry struct {
 	frames   []byte // may be shared with other clients, and must not be modified
 	n        int
 	m        *session.Message
+	read     *storeRead // nil unless m is a retained message from the store
 	ids      []uint32
 	retain   bool
 	private  bool // no other client uses frames or its spare capacity
@@ -165,7 +167,8 @@ func (o *outgoing) copySmallEntry(p *qos0Entry) {
 // outMessage is a message in a client's main send queue: QoS 1 or 2, or QoS 0 from the store or a history.
 type outMessage struct {
 	m          *session.Message
-	frame      []byte // shared encoding, to be copied and patched; nil if there is none
+	read       *storeRead // nil unless m was read from the store
+	frame      []byte     // shared encoding, to be copied and patched; nil if there is none
 	pos        session.Pos
 	ids        []uint32
 	id         uint16 // packet ID; 0 until one is assigned
@@ -187,6 +190,7 @@ type outMessage struct {
 
 // discardQueued empties the send queues of a closing connection and releases its backlog charge.
 func (o *outgoing) discardQueued() {
+	o.releaseReads()
 	o.dropPending()
 	o.replays.discardBuffered()
 	o.qos0, o.queue = fifo[qos0Entry]{}, fifo[outMessage]{}
@@ -231,7 +235,7 @@ func (c *client) pushQoS0(p qos0Entry) {
 	o.appendQoS0(&o.qos0, p)
 }
 
-// popQoS0 removes the first QoS 0 entry. The caller must still release its shared data from the backlog.
+// popQoS0 removes the first QoS 0 entry. The caller must still call releaseQoS0.
 func (o *outgoing) popQoS0() qos0Entry {
 	p := o.qos0.pop()
 	o.qos0Count -= p.n
@@ -239,10 +243,21 @@ func (o *outgoing) popQoS0() qos0Entry {
 	return p
 }
 
+// releaseQoS0 subtracts p, which popQoS0 has returned, from the backlog or the readBudget.
+func (o *outgoing) releaseQoS0(p qos0Entry) {
+	if p.read == nil {
+		o.charge.releaseShared(p.sharedData())
+	}
+	p.read.remove(p.m)
+}
+
 // releaseBytes subtracts m, which has left the send queue, from the queue's size and the backlog.
 func (o *outgoing) releaseBytes(m *outMessage) {
 	o.queueBytes -= m.m.Size()
-	o.charge.releaseShared(m.m.Payload)
+	if m.read == nil {
+		o.charge.releaseShared(m.m.Payload)
+	}
+	m.read.remove(m.m)
 }
 
 // queuedCount counts the queued messages except those of QoS 0, also those that wait for retained delivery.
@@ -257,7 +272,7 @@ func (c *client) pushMessage(m outMessage) {
 	c.traceMessage(StepQueued, &m, "")
 	m.queuedAt = c.b.latency.sample()
 	o.queueBytes += m.m.Size()
-	if c.chargeShared(m.m.Payload) {
+	if m.read.add(m.m); m.read == nil && c.chargeShared(m.m.Payload) {
 		m.frame = nil // It would be a second copy that the backlog does not count.
 	}
 	c.updateBacklog()
@@ -417,5 +432,5 @@ func (c *client) appendEncoded(dst []byte, m *outMessage) []byte {
 		return dst
 	}
 	o := codec.PublishOptions{QoS: m.qos, Dup: m.dup, Retain: m.retain, PacketID: m.id, SubscriptionIDs: m.ids}
-	return c.appendPublish(dst, m.m, m.pos, o)
+	return c.appendPublish(dst, m.m, m.pos, m.read, o)
 }

@@ -316,10 +316,15 @@ func testReceiptsOfMessagesThatDoNotFitOrExpire(t *testing.T) {
 	sender.write(sender.frame("cmd/brief", "x", codec.PublishOptions{QoS: 1, PacketID: 8, HasExpiry: true, Expiry: 600}))
 	sender.skipTo(packets.Puback)
 	c.skew.Store(time.Hour.Milliseconds())
-	sender.publish("cmd/excess", "x", 1, false)
-	c.wantOutcomes("valve", "cmd/excess queue_full")
+	sender.publish("other", "x", 1, false) // The cluster time advances with it.
 	p.ack(codec.TypePuback, id, 0)
-	c.wantOutcomes("valve", "cmd/excess queue_full", "cmd/first acknowledged", "cmd/brief expired")
+	c.wantOutcomes("valve", "cmd/first acknowledged", "cmd/brief expired")
+	sender.publish("cmd/sent", "x", 1, false)
+	p.skipTo(packets.Publish)
+	sender.publish("cmd/queued", "x", 1, false)
+	sender.publish("cmd/excess", "x", 1, false)
+	p.closed(codec.ReasonQuotaExceeded)
+	c.wantOutcomes("valve", "cmd/first acknowledged", "cmd/brief expired", "cmd/excess queue_full", "cmd/queued queue_full", "cmd/sent sent")
 }
 
 func TestPubcompOnALaterConnectionConfirmsNothing(t *testing.T) {

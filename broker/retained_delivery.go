@@ -37,6 +37,7 @@ type retainedConn interface {
 	// These need client.mu.
 	shouldCatchUp() bool
 	shouldPauseScan() bool
+	storeReads() *connReads
 	enqueueDeferred(*retainedDelivery)
 }
 
@@ -64,8 +65,9 @@ type retainedDelivery struct {
 
 // retainedMessage is a retained message from the store, with the position at which it was published.
 type retainedMessage struct {
-	pos session.Pos
-	m   *session.Message
+	pos  session.Pos
+	m    *session.Message
+	read *storeRead // nil for a value below $SYS
 }
 
 const (
@@ -73,6 +75,8 @@ const (
 	maxRetainedChunk = 256
 	// minScansPerSecond splits Config.RetainedRate into small reads, so that delivery is smooth.
 	minScansPerSecond = 40
+	// maxRetainedTurn is how long a read keeps others from starting. A filter that matches few of many topics takes longer.
+	maxRetainedTurn = 100 * time.Millisecond
 )
 
 // addRetainedDelivery schedules the retained messages for subscriptions that became active at position at. It
@@ -187,21 +191,33 @@ func (s *retainedSender) runScan(p *retainedScan, pinned *pinnedView) error {
 		limit = min(max(r/minScansPerSecond, 1), maxRetainedChunk)
 	}
 	for s.awaitScanCapacity(p) {
-		got, more, err := s.read(p, pinned, limit)
-		if err != nil {
+		if more, err := s.queueChunk(p, pinned, limit); err != nil || !more {
 			return err
-		}
-		for _, g := range got {
-			if !s.conn.enqueueRetained(p, g) {
-				return nil
-			}
-		}
-		if !more {
-			s.queueSys(p)
-			return nil
 		}
 	}
 	return nil
+}
+
+// queueChunk reads and queues the scan's next retained messages, and reports whether the scan goes on.
+func (s *retainedSender) queueChunk(p *retainedScan, pinned *pinnedView, limit int) (more bool, err error) {
+	s.cond.L.Lock()
+	read := s.conn.storeReads().begin(fromRetained)
+	s.cond.L.Unlock()
+	defer read.end()
+	read.isRetainedQoS2 = p.durable && p.QoS == 2
+	got, more, err := s.read(p, pinned, limit, read)
+	if err != nil {
+		return false, err
+	}
+	for _, g := range got {
+		if !s.conn.enqueueRetained(p, g) {
+			return false, nil
+		}
+	}
+	if !more {
+		s.queueSys(p)
+	}
+	return more, nil
 }
 
 // awaitScanCapacity waits until the send queues have space and the rate limit allows another read of retained
@@ -223,28 +239,30 @@ func (s *retainedSender) awaitScanCapacity(p *retainedScan) bool {
 	return !s.conn.isClosingLocked() && !p.stopped
 }
 
-// shouldPauseScan reports whether the send queues hold too much for more retained messages to be read.
+// shouldPauseScan reports whether the send queues or the node hold too much for more retained messages to be read.
 func (c *client) shouldPauseScan() bool {
 	o := &c.out
 	n := max(o.queue.len(), o.qos0.len())
-	return n >= maxRetainedChunk || n > 0 && !c.canPrefetch(o.queueBytes+o.qos0Bytes)
+	return n >= maxRetainedChunk || n > 0 && !c.canPrefetch(o.queueBytes+o.qos0Bytes) || !c.storeReads().mayRead(fromRetained)
 }
 
-// read reads the scan's next retained messages: at most limit, and about chunkBytes. more reports
+// read reads the scan's next retained messages: at most limit, and those that memory keeps. more reports
 // whether others may follow. It may block on the scan queue and the store.
-func (s *retainedSender) read(p *retainedScan, pinned *pinnedView, limit int) (got []retainedMessage, more bool, err error) {
+func (s *retainedSender) read(p *retainedScan, pinned *pinnedView, limit int, memory *storeRead) (got []retainedMessage, more bool, err error) {
 	wanted, done := s.awaitScanTurn(p)
 	defer done()
 	if !wanted {
 		return nil, true, nil // awaitScanCapacity ends the scan.
 	}
-	bytes, began := 0, time.Now()
+	endTurn := takeTurn(s.b.reads.retainedTurns)
+	defer endTurn()
+	defer time.AfterFunc(maxRetainedTurn, endTurn).Stop()
+	began := time.Now()
 	read := func(v fsm.View) {
+		v.SetKeeper(memory.keep)
 		err = v.Retained(p.Filter, p.after, p.at, func(pos session.Pos, m *session.Message) bool {
-			got = append(got, retainedMessage{pos, m})
-			bytes += m.Size()
-			more = len(got) == limit || bytes >= chunkBytes
-			return !more
+			got = append(got, retainedMessage{pos, m, memory})
+			return len(got) < limit
 		})
 	}
 	if !pinned.read(read) {
@@ -259,7 +277,7 @@ func (s *retainedSender) read(p *retainedScan, pinned *pinnedView, limit int) (g
 		p.after = topics.AppendTopicKey(nil, got[n-1].m.Topic)
 	}
 	s.scheduleNextScan(len(got), time.Since(began))
-	return got, more, nil
+	return got, len(got) == limit || memory.isCut, nil
 }
 
 // maxFullRateClients is how many clients can get Config.RetainedRate at once. More share the same total.
@@ -303,7 +321,7 @@ func (c *client) enqueueRetained(p *retainedScan, g retainedMessage) bool {
 	if g.m.Receipt != 0 {
 		g.m.Receipt = g.m.Receipt.OfRetained() // g.m was decoded for this scan alone.
 	}
-	o, m, pos := &c.out, c.b.backlog.dedupPayload(g.m), g.pos.OfRetained()
+	o, m, pos := &c.out, g.m, g.pos.OfRetained()
 	out, known := session.Out{}, false
 	if p.resumed {
 		out, known = o.resumedRetained[pos]
@@ -331,7 +349,7 @@ func (c *client) enqueueRetained(p *retainedScan, g retainedMessage) bool {
 	if qos == 0 {
 		o.qos0Count++
 		o.qos0Bytes += m.Size()
-		o.appendQoS0(&o.qos0, qos0Entry{m: m, n: 1, ids: ids, retain: true})
+		o.appendQoS0(&o.qos0, qos0Entry{m: m, read: g.read, n: 1, ids: ids, retain: true})
 		c.out.retained.skip(p, m.Topic, 0)
 	} else {
 		if logged {
@@ -343,11 +361,11 @@ func (c *client) enqueueRetained(p *retainedScan, g retainedMessage) bool {
 		}
 		o.queueBytes += m.Size()
 		o.appendMessage(&o.queue, outMessage{
-			m: m, pos: pos, id: out.PacketID, ids: ids, qos: qos, dup: p.resumed && qos == 1, retain: true,
+			m: m, read: g.read, pos: pos, id: out.PacketID, ids: ids, qos: qos, dup: p.resumed && qos == 1, retain: true,
 			qos2Logged: logged, traced: c.b.isTraced(c.id, m.Publisher, m.Topic), retained: p.expectAck(m.Topic, pos),
 		})
 	}
-	c.chargeShared(m.Payload)
+	g.read.add(m)
 	c.updateBacklog()
 	c.wakeWriter()
 	return true

@@ -185,7 +185,7 @@ func TestTraceDrops(t *testing.T) {
 				t.Errorf("dropped: %+v", got)
 			}
 			until(t, func() bool { return n.broker.Stats().Dropped > 0 }, "the drop was traced but not counted")
-			// The writer may have taken the first from the queue by then, or not.
+			// The message that fills the queue is lost with the connection.
 			if n := n.broker.Stats().Dropped; n != 1 && !(reason == dropQueueFull && n == 2) {
 				t.Errorf("%d were counted", n)
 			}

@@ -91,14 +91,40 @@ func (s *payloadSet) get(p session.Pos) ([]byte, error) {
 
 // decodeMessage decodes the record of the queued message at p. The result shares no memory with it or with the set.
 func (s *payloadSet) decodeMessage(p session.Pos, record []byte) (*logpb.Message, error) {
-	_, message, isReference := cutReference(record)
-	m := new(logpb.Message)
-	if err := proto.Unmarshal(message, m); err != nil || !isReference {
-		return m, err
-	}
-	payload, err := s.get(p)
-	m.Payload = bytes.Clone(payload)
+	m, err := s.borrowMessage(p, record)
+	m.Payload = bytes.Clone(m.Payload)
 	return m, err
+}
+
+// borrowMessage is decodeMessage without the copy of the payload.
+func (s *payloadSet) borrowMessage(p session.Pos, record []byte) (*logpb.Message, error) {
+	_, message, isReference := cutReference(record)
+	m, err := unmarshalBorrowing(message)
+	if err == nil && isReference {
+		m.Payload, err = s.get(p)
+	}
+	return m, err
+}
+
+// unmarshalBorrowing decodes a message whose payload may then be a part of data. Records begin with topic and payload.
+func unmarshalBorrowing(data []byte) (*logpb.Message, error) {
+	topic, data := cutBytesField(data, fieldTopic)
+	payload, data := cutBytesField(data, fieldPayload)
+	m := &logpb.Message{Topic: string(topic), Payload: payload}
+	return m, proto.UnmarshalOptions{Merge: true}.Unmarshal(data, m)
+}
+
+// cutBytesField returns the value of the first field of data and what follows it, if that field has the given number.
+func cutBytesField(data []byte, want protowire.Number) (value, rest []byte) {
+	field, kind, n := protowire.ConsumeTag(data)
+	if n < 0 || field != want || kind != protowire.BytesType {
+		return nil, data
+	}
+	value, size := protowire.ConsumeBytes(data[n:])
+	if size < 0 {
+		return nil, data
+	}
+	return value, data[n+size:]
 }
 
 // resolve returns the value of any Pebble record as a snapshot would contain it.

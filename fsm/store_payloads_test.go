@@ -15,6 +15,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
+	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -393,5 +394,20 @@ func TestReferencesChangeNothing(t *testing.T) {
 		tallied(t, s)
 		queuesCounted(t, s, "c1", "c2", "c3", "c4")
 		require.NoError(rt, errors.Join(s.Close(), r.store.Close()))
+	})
+}
+
+func TestUnmarshalBorrowingEqualsUnmarshal(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		field := func(name string) []byte { return rapid.SliceOfN(rapid.Byte(), 0, 200).Draw(t, name) }
+		want := &logpb.Message{Topic: rapid.StringMatching("[a-z/]*").Draw(t, "topic"), Payload: field("payload"), Properties: field("properties"), Qos: 1}
+		record, err := proto.Marshal(want)
+		got, err2 := unmarshalBorrowing(record)
+		if err != nil || err2 != nil || !proto.Equal(got, want) {
+			t.Fatalf("got %v, want %v: %v, %v", got, want, err, err2)
+		}
+		if clear(record); slices.ContainsFunc(got.Payload, func(b byte) bool { return b != 0 }) {
+			t.Fatal("the payload was copied")
+		}
 	})
 }

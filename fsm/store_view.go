@@ -11,7 +11,6 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
-	"google.golang.org/protobuf/proto"
 )
 
 // view implements View with a Pebble snapshot. Queue uses the session's current subscriptions: a removed one
@@ -24,6 +23,7 @@ type view struct {
 	pos      session.Pos
 	now      int64
 	postings []queuedPosting
+	keep     Keeper
 }
 
 // View returns a snapshot of the queued and retained messages without blocking. The caller must close it.
@@ -43,10 +43,21 @@ func (s *Store) view() (*view, error) {
 		return nil, err
 	}
 	snap, payloads := gen.payloads.newSnapshot()
-	return &view{gen: gen, snap: snap, payloads: payloads, visible: table, pos: session.At(at+1, 0) - 1, now: stamp}, nil
+	return &view{gen: gen, snap: snap, payloads: payloads, visible: table, pos: session.At(at+1, 0) - 1, now: stamp, keep: keepAll}, nil
 }
 
 func (v *view) Pos() session.Pos { return v.pos }
+
+func (v *view) SetKeeper(keep Keeper) { v.keep = keep }
+
+// Keeper decides whether a read takes the message at a position, and whether it goes on after it. m.Payload belongs to the
+// store and is valid only during the call, so a Keeper that takes m must replace it with a copy.
+type Keeper func(pos session.Pos, m *session.Message) (take, more bool)
+
+func keepAll(_ session.Pos, m *session.Message) (take, more bool) {
+	m.Payload = bytes.Clone(m.Payload)
+	return true, true
+}
 
 // Close releases the snapshot. It must be called only once.
 func (v *view) Close() error {
@@ -132,12 +143,18 @@ func (v *view) readMessages(dst []Queued, limit int) (_ []Queued, err error) {
 			}
 			continue // the cursor has passed it since, and it was deleted
 		}
-		m, err := v.payloads.decodeMessage(q.Pos, it.Value())
+		m, err := v.payloads.borrowMessage(q.Pos, it.Value())
 		if err != nil {
 			return dst, err
 		}
 		q.Message, q.Failure = messageOf(m), m.Failure
-		dst = append(dst, q)
+		take, more := v.keep(q.Pos, q.Message)
+		if take {
+			dst = append(dst, q)
+		}
+		if !more {
+			break
+		}
 		limit--
 		size += q.Message.Size()
 	}
@@ -201,15 +218,27 @@ func (v *view) retainedForTopic(topic string, after []byte, upTo session.Pos, yi
 // yieldRetained decodes a retained message and passes it to yield, unless it has expired or is newer than
 // upTo. more is false if yield asks to stop.
 func (v *view) yieldRetained(value []byte, upTo session.Pos, yield func(session.Pos, *session.Message) bool) (more bool, err error) {
-	p, m, err := parseRetained(value)
+	p, m, err := borrowRetained(value)
 	if err != nil {
 		return false, err
 	}
-	expired := m.ExpiresAt != 0 && m.ExpiresAt <= v.now
-	return p > upTo || expired || yield(p, m), nil
+	if expired := m.ExpiresAt != 0 && m.ExpiresAt <= v.now; expired || p > upTo {
+		return true, nil
+	}
+	take, more := v.keep(p, m)
+	return (!take || yield(p, m)) && more, nil
 }
 
 func parseRetained(v []byte) (session.Pos, *session.Message, error) {
+	p, m, err := borrowRetained(v)
+	if err == nil {
+		m.Payload = bytes.Clone(m.Payload)
+	}
+	return p, m, err
+}
+
+// borrowRetained decodes a retained message without copying its payload.
+func borrowRetained(v []byte) (session.Pos, *session.Message, error) {
 	if len(v) < 8 {
 		return 0, nil, errors.New("a retained message is truncated")
 	}
@@ -217,8 +246,8 @@ func parseRetained(v []byte) (session.Pos, *session.Message, error) {
 	if err != nil {
 		return 0, nil, err
 	}
-	rec := new(logpb.Message)
-	if err := proto.Unmarshal(v[8:], rec); err != nil {
+	rec, err := unmarshalBorrowing(v[8:])
+	if err != nil {
 		return 0, nil, err
 	}
 	return session.Pos(p), messageOf(rec), nil
@@ -246,5 +275,7 @@ type View interface {
 	// before upTo, until yield returns false. It goes in the order of topics.AppendTopicKey, and begins with
 	// the first key that is greater than after.
 	Retained(filter string, after []byte, upTo session.Pos, yield func(session.Pos, *session.Message) bool) error
+	// SetKeeper has later reads pass each message to keep before its payload is copied.
+	SetKeeper(keep Keeper)
 	Close() error
 }

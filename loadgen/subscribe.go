@@ -97,6 +97,9 @@ func (s *subscriber) handlePackets(b []byte) (used int, err error) {
 			}
 			s.handlePubrel(uint16(body[0])<<8 | uint16(body[1]))
 		case packetDisconnect:
+			if len(body) > 0 && body[0] == 0x97 {
+				return fmt.Errorf("subscriber %s was disconnected with 0x97 (quota exceeded), as when it cannot keep up: lower the rate", s.id)
+			}
 			return fmt.Errorf("subscriber %s was disconnected by the broker: % x", s.id, body)
 		}
 		return nil

@@ -314,7 +314,9 @@ type fakeView struct {
 }
 
 func (v fakeView) Pos() session.Pos { return v.pos }
-func (fakeView) Close() error       { return nil }
+
+func (fakeView) SetKeeper(fsm.Keeper) { panic("a bridge sets no keeper") }
+func (fakeView) Close() error         { return nil }
 
 func (v fakeView) Queue(dst []fsm.Queued, client string, after session.Pos, limit int) ([]fsm.Queued, error) {
 	if client != fsm.ConnectorClient("b") {
