@@ -81,8 +81,22 @@ func (f wakingFleet) run(t *testing.T) {
 	var connected sync.WaitGroup
 	connected.Add(f.devices)
 	devices, devicesCtx := errgroup.WithContext(ctx)
+	// The devices share an address, from which a node accepts only so many logins at once.
+	loggingIn := make(chan struct{}, 100)
 	for d := range f.devices {
-		devices.Go(func() error { return f.fetch(devicesCtx, n, d, noise, &connected) })
+		loggingIn <- struct{}{}
+		isConnected := sync.OnceFunc(func() {
+			<-loggingIn
+			connected.Done()
+		})
+		devices.Go(func() error {
+			defer isConnected()
+			return f.fetch(devicesCtx, n, d, noise, func() {
+				isConnected()
+				connected.Wait()
+				time.Sleep(time.Second)
+			})
+		})
 	}
 	err := devices.Wait()
 	stop()
@@ -138,9 +152,7 @@ func (f wakingFleet) prepare(t *testing.T, n *harness.Node, noise harness.BulkNo
 }
 
 // fetch connects one device, and checks and acknowledges its messages.
-func (f wakingFleet) fetch(ctx context.Context, n *harness.Node, device int, noise harness.BulkNoise, connected *sync.WaitGroup) error {
-	isConnected := sync.OnceFunc(connected.Done)
-	defer isConnected()
+func (f wakingFleet) fetch(ctx context.Context, n *harness.Node, device int, noise harness.BulkNoise, afterConnack func()) error {
 	conn, err := (&net.Dialer{Control: useEthernetSegments}).DialContext(ctx, "tcp", n.Plain)
 	if err != nil {
 		return err
@@ -164,9 +176,7 @@ func (f wakingFleet) fetch(ctx context.Context, n *harness.Node, device int, noi
 		switch {
 		case err != nil:
 		case kind == rawmqtt.CONNACK:
-			isConnected()
-			connected.Wait()
-			time.Sleep(time.Second)
+			afterConnack()
 		case kind == rawmqtt.PUBLISH:
 			got++
 			_, err = conn.Write(append([]byte{rawmqtt.PUBACK << 4, 2}, id...))
