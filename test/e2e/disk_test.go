@@ -229,6 +229,7 @@ func TestLowDiskLeavesAGapInTheHistory(t *testing.T) {
 	t.Parallel()
 	n := harness.NewCluster(t, harness.Options{Nodes: 1, Disks: true}).Nodes[0]
 	n.CLI("history", "set", "plant", "plant/#", "--max-bytes", "1MiB")
+	n.CLI("acl", "add", "*", "allow subscribe $history/#")
 	p, live := n.Connect(harness.Clean("pub")), n.Connect(harness.Clean("live"))
 	live.Sub(rawmqtt.Sub("$history/latest/+/plant/#", 1))
 	awaitRefusal := func(want bool, topic string) {
