@@ -116,7 +116,7 @@ type TenantQuotaChanges struct {
 	Sessions      *int64 `json:"sessions,omitempty"`       // sessions; a new tenant gets 10,000
 	Users         *int64 `json:"users,omitempty"`          // stored users; a new tenant gets 10,000
 	RetainedBytes *int64 `json:"retained_bytes,omitempty"` // bytes of retained messages; a new tenant gets 64 MiB
-	QueueBytes    *int64 `json:"queue_bytes,omitempty"`    // bytes of queued messages; a new tenant gets 256 MiB
+	QueueBytes    *int64 `json:"queue_bytes,omitempty"`    // bytes of queued messages; a new tenant has no limit
 	MessageRate   *int64 `json:"message_rate,omitempty"`   // published messages per second on each node
 	ByteRate      *int64 `json:"byte_rate,omitempty"`      // published bytes per second on each node
 }

@@ -57,6 +57,8 @@ type Deps struct {
 	// OnUnrecorded is told of a QoS 0 message that should have gone through the Raft log and has not, so that a history
 	// can show a gap. It may be nil, and must not block.
 	OnUnrecorded func(topic string, why fsm.GapReason)
+	// FullQueues may be nil, and no queue is full then.
+	FullQueues FullQueues
 	// IsLate reports whether the node is so much slower than the others that new clients should go there. LacksChange
 	// reports whether it knows of a change that it has not applied, and must be cheap. For both, nil means never.
 	IsLate, LacksChange func() bool

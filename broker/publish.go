@@ -59,6 +59,9 @@ func (c *client) handlePublish(frame []byte) error {
 			return err
 		}
 	}
+	if refused, err := c.b.rejectIfQueueFull(c, t.Name, &p); refused {
+		return err
+	}
 	traced := c.b.traces.Load() != nil && c.tracePublish(StepAccepted, t.Name, &p, "")
 	wantsLog := p.QoS > 0 || p.Retain || c.b.deps.Log.Queues(t.Name) || c.takesDetour(t)
 	if p.QoS > 0 || p.Retain || wantsLog && !c.b.deps.DiskLow() {

@@ -43,6 +43,9 @@ func (c *client) handleDelayedPublish(t *cachedTopic, p *codec.PublishPacket) er
 			return err
 		}
 	}
+	if refused, err := c.b.rejectIfQueueFull(c, target, p); refused {
+		return err
+	}
 	item, err := c.delayedItem(seconds, target, p)
 	if err != nil {
 		return err

@@ -2,6 +2,7 @@ package connector
 
 import (
 	"cmp"
+	"math"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -29,7 +30,7 @@ func newCollector(m *Manager) collector {
 		refused:    desc("refused_messages", "Messages that the connector could not deliver and has kept."),
 		paused:     desc("paused", "1 while the connector is paused."),
 		rejecting:  desc("rejecting", "1 while this node runs the connector and its target rejects every message."),
-		limit:      desc("limit_messages", "Maximum number of messages that can be queued for the connector."),
+		limit:      desc("limit_messages", "Maximum number of messages that can be queued for the connector. +Inf means no limit."),
 		outcomes:   desc("outcome_messages", "Connector messages that were delivered, expired or dropped; the value is the same on every node. Filtered messages count as delivered.", "outcome"),
 		unreadable: desc("unreadable_values_total", "Values that the mapping could not read since the connector started on this node."),
 		messages:   desc("messages_total", "Messages delivered out of and into the cluster since the connector started on this node.", "direction"),
@@ -49,7 +50,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	}
 	for _, s := range all {
 		gauges := map[*prometheus.Desc]float64{c.backlog: float64(s.Backlog), c.age: 0, c.refused: float64(s.Refused)}
-		gauges[c.limit] = float64(s.MaxMessages)
+		gauges[c.limit] = cmp.Or(float64(s.MaxMessages), math.Inf(1))
 		for desc, is := range map[*prometheus.Desc]bool{c.running: s.State == connector.Running && s.Problem == "", c.paused: s.State == connector.Paused, c.rejecting: s.Rejecting} {
 			if gauges[desc] = 0; is {
 				gauges[desc] = 1

@@ -217,6 +217,14 @@ func (m *Manager) States(runs map[string]connector.Run) ([]connector.State, erro
 	return states, nil
 }
 
+// lowerLimit returns the lower of a connector's own limit and the cluster's, or 0 if there is neither.
+func lowerLimit(own, total uint64) int64 {
+	if limit := min(cmp.Or(own, total), total); limit != fsm.NoLimit {
+		return int64(limit)
+	}
+	return 0
+}
+
 func (m *Manager) connectorState(rec *logpb.Connector, run connector.Run) (connector.State, error) {
 	name, s, limits := rec.Put.Name, m.specOf(rec), m.Store.Limits()
 	if run.State = cmp.Or(run.State, connector.Starting); rec.Paused {
@@ -224,8 +232,7 @@ func (m *Manager) connectorState(rec *logpb.Connector, run connector.Run) (conne
 	}
 	state := connector.State{
 		Name: name, Topics: s.Topics(), QoS0: s.QoS0, Run: run, RateLimit: string(s.Rate()),
-		MaxMessages: int64(min(cmp.Or(rec.Put.MaxMessages, limits.TotalMessages), limits.TotalMessages)),
-		MaxBytes:    int64(min(cmp.Or(rec.Put.MaxBytes, limits.TotalBytes), limits.TotalBytes)),
+		MaxMessages: lowerLimit(rec.Put.MaxMessages, limits.TotalMessages), MaxBytes: lowerLimit(rec.Put.MaxBytes, limits.TotalBytes),
 	}
 	state.Kind, state.Target = s.DescribeTarget()
 	state.TargetServer, state.TargetTable, state.TargetTopic = s.TargetParts()

@@ -272,12 +272,17 @@ func (ct *connectorTable) checkConnectorClaim(c *logpb.Claim, s *sess) error {
 }
 
 // addQoS0Connectors appends to targets and picks the connectors that queue the QoS 0 message m, each once.
-func (ct *connectorTable) addQoS0Connectors(m *session.Message, targets []*filter, picks []Pick) ([]*filter, []Pick) {
+func (ct *connectorTable) addQoS0Connectors(m *session.Message, from publisherInfo, targets []*filter, picks []Pick) ([]*filter, []Pick) {
 	var found [4][]string
+	var dropped []*sess
 	for _, clients := range ct.visible.connectorQoS0.Match(found[:0], m.Topic) {
 		for _, client := range clients {
 			s := ct.sessions[client]
-			if n := s.findSub(client); !slices.Contains(targets, n.filter) {
+			switch n := s.findSub(client); {
+			case slices.Contains(targets, n.filter), slices.Contains(dropped, s):
+			case !from.will && ct.dropIfFull(s):
+				dropped = append(dropped, s)
+			default:
 				targets = append(targets, n.filter)
 				if s.ledger != nil {
 					ct.editLedger(s.ledger).Queued++

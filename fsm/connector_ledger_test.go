@@ -244,10 +244,10 @@ func TestLargestBacklogIsTrimmedFirst(t *testing.T) {
 		r := newSinkTape(t, Level)
 		r.set(limit[0], limit[1])
 		r.away("valve", "cmd")
-		r.admin("a", sinkOf("k", "a"))
-		r.admin("a", sinkOf("twin", "a"))
+		r.away("tablet", "a")
+		r.away("twin", "a")
 		r.send("cmd", 1, "open", "close")
-		r.send("a", 0, slices.Repeat([]string{"reading"}, 600)...)
+		r.send("a", 1, slices.Repeat([]string{"reading"}, 600)...)
 		c, trimmer := newCollector(r.store), r.store.NewTrimmer()
 		r.store.gc = c
 		for trims := 1; trims > 0; trims, _ = r.plan(trimmer) {
@@ -258,11 +258,11 @@ func TestLargestBacklogIsTrimmedFirst(t *testing.T) {
 			t.Errorf("%s: %d messages of %d bytes are left", limit[0], messages, bytes)
 		}
 		r.wantQueue("valve", "open", "close")
-		r.wantCounts(0, uint64(messages-2), 0, 0, uint64(602-messages))
+		r.wantQueue("tablet", slices.Repeat([]string{"reading"}, int(messages-2))...)
 	}
 }
 
-// Where no backlog stands out, the oldest messages of all go.
+// Where no backlog stands out, no more is dropped than necessary.
 func TestManyEqualBacklogs(t *testing.T) {
 	r := newSinkTape(t, Level)
 	for i := range 400 {
@@ -275,7 +275,7 @@ func TestManyEqualBacklogs(t *testing.T) {
 		t.Errorf("%d messages are dropped", dropped)
 	}
 	r.wantQueue("c0")
-	r.wantQueue("c399", "x")
+	r.wantQueue("c99", "x")
 }
 
 // Sessions that share most of their backlog also hold messages of their own, which count.

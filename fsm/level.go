@@ -64,6 +64,10 @@ func LevelOf(item *logpb.Item) uint32 {
 		if k.HistoryGap.GetSkipped() != 0 {
 			return LevelV070
 		}
+	case *logpb.Item_SettingPut:
+		if needsLevelV070(k.SettingPut) {
+			return LevelV070
+		}
 	case *logpb.Item_Progress:
 		if proto.Size(k.Progress) == 0 {
 			return 0

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,6 +14,9 @@ import (
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/units"
 )
+
+// NoLimit is the value in Limits of a limit on the size of queues whose setting is 0.
+const NoLimit = math.MaxInt64
 
 // Limits holds the parsed values of the cluster settings, most of which limit queues. The leader enforces
 // those within about a second, by proposing Trim commands. A queue is trimmed to slightly below its limit,
@@ -60,6 +64,12 @@ type Limits struct {
 
 // DefaultLimits returns the limits of a cluster in which no setting was changed.
 func DefaultLimits() Limits { return limitsOf(nil) }
+
+// needsLevelV070 reports whether a node of release 0.6.0 would ignore the setting, and drop or accept messages against it.
+func needsLevelV070(c *logpb.SettingPut) bool {
+	sizes := []string{"queue.max_bytes", "queue.max_messages", settingTotalBytes, "queue.total_messages"}
+	return c.GetKey() == settingFullQueues || c.GetValue() == "0" && slices.Contains(sizes, c.GetKey())
+}
 
 // SettingKey describes a cluster setting.
 type SettingKey struct {
@@ -130,17 +140,17 @@ func settingKeys(l *Limits) []SettingKey {
 			"whether client connects and disconnects are published to $presence/CLIENT: off, on or retained"},
 		{"queue.max_age", "0", ageSetting(&l.MaxAge, false),
 			"age at which queued messages are dropped, such as 7d; 0 means never"},
-		{"queue.max_bytes", "1GiB", sizeSetting(&l.MaxBytes, 1),
-			"maximum bytes queued for one session; the oldest messages are dropped first"},
-		{"queue.max_messages", "1000000", countSetting(&l.MaxMessages, "message count"),
-			"maximum messages queued for one session; the oldest messages are dropped first"},
+		{"queue.max_bytes", "0", orNoLimit(&l.MaxBytes, sizeSetting(&l.MaxBytes, 0)),
+			"maximum bytes queued for one session or share group, whose oldest messages are then dropped; 0 means no limit"},
+		{"queue.max_messages", "0", orNoLimit(&l.MaxMessages, countSetting(&l.MaxMessages, "message count")),
+			"maximum messages queued for one session or share group, whose oldest messages are then dropped; 0 means no limit"},
 		{"queue.qos0", "off", switchSetting(&l.QueueQoS0),
 			"whether QoS 0 messages are queued for offline clients: on or off; when on, they go through the Raft log"},
-		{settingTotalBytes, "32GiB", sizeSetting(&l.TotalBytes, 1),
-			"maximum bytes that a node stores for all sessions; the largest backlog is trimmed first. On small volumes the " +
-				"default is lower: a third of the volume above storage.low"},
-		{"queue.total_messages", "50000000", countSetting(&l.TotalMessages, "message count"),
-			"maximum messages that a node stores for all sessions; the largest backlog is trimmed first"},
+		{settingTotalBytes, "0", orNoLimit(&l.TotalBytes, sizeSetting(&l.TotalBytes, 0)),
+			"maximum bytes that a node stores for all queues; the largest sessions then lose their oldest messages, and connectors " +
+				"and share groups refuse new ones; 0 means no limit. Once the cluster runs, the default is a third of the volume above storage.low"},
+		{"queue.total_messages", "0", orNoLimit(&l.TotalMessages, countSetting(&l.TotalMessages, "message count")),
+			"maximum messages that a node stores for all queues, with the same effect as queue.total_bytes; 0 means no limit"},
 		{"retained.max_bytes", "32GiB", sizeSetting(&l.RetainedBytes, 1),
 			"maximum bytes of retained messages on a node's disk; beyond this limit, messages for new topics are not retained"},
 		{"sparkplug.aware", "off", switchSetting(&l.SparkplugAware),
@@ -233,6 +243,19 @@ func countSetting(to *uint64, what string) settingParser {
 	}
 }
 
+// orNoLimit lets the setting that parse writes to to be 0, which stands for NoLimit.
+func orNoLimit(to *uint64, parse settingParser) settingParser {
+	return func(v string) (canonical string, err error) {
+		if v != "0" {
+			if canonical, err = parse(v); err != nil || *to != 0 {
+				return canonical, err
+			}
+		}
+		*to = NoLimit
+		return "0", nil
+	}
+}
+
 func sizeSetting(to *uint64, minSize units.Size) settingParser {
 	return func(v string) (string, error) {
 		size, err := units.ParseSize(v)
@@ -297,6 +320,7 @@ func (st *state) reloadLimits() {
 	st.limits = limitsOf(st.objects.settings)
 	st.updateVisible(func(t *visibleState) {
 		t.limits, t.noTopicAliases = st.limits, st.objects.settings[SettingNoTopicAliases] != ""
+		t.fullQueues = fullQueuesIn(st.objects.settings)
 	})
 	st.devices.watched = st.limits.WatchedRoles()
 	st.histories.updateDeviceStreamLimits()

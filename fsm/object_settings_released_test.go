@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"testing"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -25,7 +26,7 @@ func TestReleasedSettings(t *testing.T) {
 		}
 	}
 	for _, k := range SettingKeys() {
-		level := LevelOf(&logpb.Item{Kind: &logpb.Item_SettingPut{SettingPut: &logpb.SettingPut{Key: k.Key, Value: k.Default}}})
+		level := LevelOf(&logpb.Item{Kind: &logpb.Item_SettingPut{SettingPut: &logpb.SettingPut{Key: k.Key, Value: cmp.Or(released[k.Key], k.Default)}}})
 		if _, known := released[k.Key]; known != (level <= MinLevel) {
 			t.Errorf("%s needs level %d, but level %d has exactly the released settings", k.Key, level, MinLevel)
 		}

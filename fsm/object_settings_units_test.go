@@ -49,6 +49,13 @@ func compareWithRelease[T, G ~int64 | ~uint64](t *testing.T, key string, field f
 		meant, err := grammar(text)
 		valid := err == nil && inRange(T(meant))
 		canonical, err := CanonicalSetting(key, text)
+		if canonical == "0" && fallback == field(Limits{MaxBytes: NoLimit, TotalBytes: NoLimit}) && fallback != 0 {
+			// The release ignored a size of 0. It now means no limit, as does the default.
+			if got := field(limitsOf(map[string]string{key: text})); meant != 0 || got != fallback {
+				t.Fatalf("%s=%q means %v, and applies as %v", key, text, meant, got)
+			}
+			continue
+		}
 		if valid != (err == nil) || wasValid != (CheckSetting(key, text) == nil) {
 			t.Fatalf("%s=%q: valid in the grammar %v, in the release %v; now %v", key, text, valid, wasValid, err)
 		}

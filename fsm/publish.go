@@ -74,7 +74,7 @@ func (a *applier) publishMessage(topic *topics.Topic[topicMatch], p session.Pos,
 		a.histories.recordMessage(topic, &e, from)
 	}
 	if m.QoS == 0 && a.visible.connectorQoS0 != nil {
-		filters, e.Picks = a.connectors.addQoS0Connectors(m, filters, picks)
+		filters, e.Picks = a.connectors.addQoS0Connectors(m, from, filters, picks)
 	}
 	if len(a.connectors.routed) > 0 {
 		filters = a.connectors.appendRoutedQueues(filters)

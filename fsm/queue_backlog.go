@@ -137,7 +137,7 @@ func (v *view) measureFilter(it *pebble.Iterator, b *Backlog, s *sess, f *filter
 		return err
 	}
 	messages, queuedBytes := newest+1-min(number, newest), newestBytes+size-min(sum, newestBytes)
-	if f.group != nil && !IsDeposit(f.group.text) && !s.isPlaceholder() && v.visible.level >= levelV040 {
+	if f.group != nil && !IsDeposit(f.group.text) && !s.isGroupQueue() && v.visible.level >= levelV040 {
 		// The totals include what a member has acknowledged out of order. So its postings are counted, which its
 		// window keeps few, and their size is estimated.
 		held, end := uint64(1), postingKey(f.id+1, 0)

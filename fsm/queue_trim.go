@@ -33,10 +33,12 @@ func (a *applier) applyTrim(c *logpb.Trim) {
 		}
 		a.devices.recordTrimAll(all, c.Reason)
 	}
+	isSharedLimit := c.Reason == TrimTotalMessages || c.Reason == TrimTotalBytes || c.Reason == TrimTenantBytes
+	sparesJobs := c.Reason == TrimMessages || c.Reason == TrimBytes || isSharedLimit && a.reached >= LevelV070
 	for _, t := range c.Sessions {
 		if s := a.sessions[t.Client]; s != nil && s.rec.Incarnation == t.Incarnation {
 			from, to := s.cursorPos(), min(session.Pos(t.To), before)
-			if to > from && (c.Reason == TrimMessages || c.Reason == TrimBytes) {
+			if to > from && sparesJobs {
 				a.spareSharedMessages(s, to)
 			}
 			a.dropQueuedUpTo(s, to, c.Reason)

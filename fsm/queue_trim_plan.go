@@ -3,7 +3,6 @@ package fsm
 import (
 	"cmp"
 	"errors"
-	"math"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -36,6 +35,10 @@ const (
 // Trimmer finds, for the leader, the queues that exceed a limit and the messages that they must drop. It reads
 // Pebble without the apply lock, and its result is proposed to the Raft log. It is for one goroutine.
 type Trimmer struct {
+	// OnlyStoredUsers reports whether it is certain that no node admits a user that the cluster does not store. It may
+	// block, and nil means no.
+	OnlyStoredUsers func() bool
+
 	store    *Store
 	counts   *queueTotals // identifies the state that the following fields describe
 	examined int          // subscriptions since the apply lock was last released
@@ -44,10 +47,14 @@ type Trimmer struct {
 	allUpTo   session.Pos // the position up to which all sessions were trimmed
 	waitsLeft int         // Plans that may still wait for the collector
 
-	tenantsMeasuredAt session.Pos // where all tenants were last found within their quotas
-	tenantPause       int         // Plans to skip before they are measured again
+	measuredAt session.Pos // where the backlogs were last measured, and nothing had to be done
+	storedThen [2]uint64   // what was stored at that time
+	pause      int         // Plans to skip before they are measured again
 
-	dropped map[string]uint64 // messages that the last Plan drops, by client
+	// These describe the last Plan.
+	dropped    map[string]uint64 // the messages that it drops, by client
+	abandoned  map[string]bool   // the clients that lose them because nobody can resume their sessions
+	fullChange *logpb.SettingPut
 }
 
 // NewTrimmer returns a Trimmer, which plans what the queues of s must drop to stay within their limits.
@@ -55,6 +62,9 @@ func (s *Store) NewTrimmer() *Trimmer { return &Trimmer{store: s} }
 
 // Dropped returns how many of a client's messages the last Plan drops, not counting trims of all sessions.
 func (t *Trimmer) Dropped(client string) uint64 { return t.dropped[client] }
+
+// IsAbandoned reports whether the last Plan empties a client's queue because nobody can resume its session.
+func (t *Trimmer) IsAbandoned(client string) bool { return t.abandoned[client] }
 
 // queueStart caches the running totals (messages, bytes) of a session's filters at the start of its queue. The
 // start only moves forward, so an old value is a lower bound. It is valid for the subscription list subs.
@@ -76,7 +86,7 @@ func (s *sess) subsForTrim() []*sub {
 // Plan returns the Trim commands to propose so that queues meet their size and age limits. now is the cluster
 // time in ms, which advances even while the Raft log is idle. Plan may block on the store.
 func (t *Trimmer) Plan(now int64) ([]*logpb.Trim, error) {
-	t.dropped = map[string]uint64{}
+	t.dropped, t.abandoned, t.fullChange = map[string]uint64{}, map[string]bool{}, nil
 	st, found := t.findCandidates()
 	v, err := t.store.view() // It is opened afterwards, so that it has the messages that made them candidates.
 	if err != nil {
@@ -87,6 +97,9 @@ func (t *Trimmer) Plan(now int64) ([]*logpb.Trim, error) {
 	}
 	p := trimPlanner{t: t, st: st, v: v, now: max(now, v.now), limits: v.visible.limits, seeksLeft: maxPlanSeeks}
 	p.trimPos = map[*filter]session.Pos{}
+	if messages, bytes, known := t.store.Stored(); known {
+		p.stored = [2]uint64{uint64(max(messages, 0)), uint64(max(bytes, 0))}
+	}
 	out, err := p.plan(found)
 	return out, errors.Join(err, p.close(), v.Close())
 }
@@ -102,10 +115,10 @@ type trimPlanner struct {
 	seeksLeft int
 	// trimPos caches the position to trim to, which is the same for all sessions that have only this filter.
 	trimPos map[*filter]session.Pos
-	// longest is the size of the longest backlog on each filter that measureBacklogs has reached.
-	longest map[*filter]uint64
-	// missedBacklogs is set once measureBacklogs has run out of seeks.
-	missedBacklogs bool
+	stored  [2]uint64 // as Store.Stored, or zero while that is not known
+	// examined counts the sessions and messages that were measured. isUnsettled makes the next Plan measure again.
+	examined    int
+	isUnsettled bool
 }
 
 func (p *trimPlanner) close() error {
@@ -119,27 +132,38 @@ func (p *trimPlanner) close() error {
 func (p *trimPlanner) plan(found []sessionBacklog) ([]*logpb.Trim, error) {
 	if c := p.v.visible.stored; c != p.t.counts {
 		// The state was replaced, so everything remembered about the old one is invalid.
-		*p.t = Trimmer{store: p.t.store, counts: c, dropped: p.t.dropped}
+		*p.t = Trimmer{OnlyStoredUsers: p.t.OnlyStoredUsers, store: p.t.store, counts: c, dropped: p.t.dropped, abandoned: p.t.abandoned}
 	}
-	for _, step := range []func() ([]*logpb.Trim, error){p.planExpired, p.planTotalLimits} {
-		if trims, err := step(); len(trims) > 0 || err != nil {
+	owners, err := p.findBacklogs()
+	if err != nil {
+		return nil, err
+	}
+	if trims, err := p.planExpired(); len(trims) > 0 || err != nil {
+		return trims, err
+	}
+	if owners != nil {
+		if trims, err := p.planTotalLimits(owners); len(trims) > 0 || err != nil {
 			return trims, err
 		}
 	}
+	p.seeksLeft = maxPlanSeeks
 	own, err := p.planConnectorLimits()
 	if err != nil {
 		return nil, err
 	}
 	trims, err := p.planSessionLimits(found)
-	if err != nil {
-		return nil, err
+	if err != nil || owners == nil {
+		return slices.Concat(own, trims), err
 	}
-	quotas, err := p.planTenantQuotas()
+	quotas, err := p.planTenantQuotas(owners)
+	if len(quotas) == 0 && err == nil && !p.isUnsettled {
+		p.t.measuredAt, p.t.storedThen, p.t.pause = p.v.pos, p.stored, p.examined/sessionsPerPlanPause
+	}
 	return slices.Concat(own, trims, quotas), err
 }
 
 // trimTarget returns a size slightly below limit, so that the next message does not cause another trim.
-func trimTarget(limit uint64) uint64 { return limit - limit/64 - 1 }
+func trimTarget(limit uint64) uint64 { return limit - min(limit/64+1, limit) }
 
 // messageTarget returns how many messages a queue keeps when it is trimmed. A short queue keeps its full limit:
 // one message fewer would matter, and a limit of 1 is how a device gets only its latest command.
@@ -293,18 +317,26 @@ func (p *trimPlanner) totalsAt(subs []*sub, at session.Pos) (sum [2]uint64, err 
 	return sum, nil
 }
 
-// filterTotalsAt reads how many messages and bytes had been queued on f at a position. It returns the given
-// newest totals if the snapshot has no posting of f, because all of them are more recent.
-func (p *trimPlanner) filterTotalsAt(f *filter, at session.Pos, newest, newestBytes uint64) (number, bytes uint64, err error) {
+// postingsOf returns p.it, limited to the postings of f. Without bounds, a seek would step over the deleted postings of
+// other filters too.
+func (p *trimPlanner) postingsOf(f *filter) (_ *pebble.Iterator, err error) {
 	if p.it == nil {
 		p.it, err = p.v.snap.NewIter(&pebble.IterOptions{LowerBound: []byte{keyPosting}, UpperBound: []byte{keyPosting + 1}})
 		if err != nil {
-			return 0, 0, err
+			return nil, err
 		}
 	}
-	p.seeksLeft--
-	// Without bounds, a seek would step over the deleted postings of other filters too.
 	p.it.SetBounds(postingKey(f.id, 0), postingKey(f.id+1, 0))
+	return p.it, nil
+}
+
+// filterTotalsAt reads how many messages and bytes had been queued on f at a position. It returns the given
+// newest totals if the snapshot has no posting of f, because all of them are more recent.
+func (p *trimPlanner) filterTotalsAt(f *filter, at session.Pos, newest, newestBytes uint64) (number, bytes uint64, err error) {
+	if _, err := p.postingsOf(f); err != nil {
+		return 0, 0, err
+	}
+	p.seeksLeft--
 	if p.it.SeekLT(postingKey(f.id, at+1)) {
 		return parseTally(p.it.Value())
 	}
@@ -335,7 +367,7 @@ func (p *trimPlanner) planConnectorLimits() ([]*logpb.Trim, error) {
 		if put.MaxMessages == 0 && put.MaxBytes == 0 {
 			continue
 		}
-		limit := [2]uint64{cmp.Or(put.MaxMessages, math.MaxInt64), cmp.Or(put.MaxBytes, math.MaxInt64)}
+		limit := [2]uint64{cmp.Or(put.MaxMessages, NoLimit), cmp.Or(put.MaxBytes, NoLimit)}
 		for _, client := range []string{ConnectorClient(name), RefusedClient(name)} {
 			s := p.v.visible.session(client)
 			if s == nil {

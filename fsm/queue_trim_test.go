@@ -30,6 +30,9 @@ func (r *tape) plan(tr *Trimmer) (trims, dropped int) {
 	r.t.Helper()
 	list, err := tr.Plan(r.stamp)
 	require.NoError(r.t, err)
+	if put := tr.FullQueuesChange(); put != nil {
+		r.set(put.Key, put.Value)
+	}
 	for _, c := range list {
 		if len(c.Sessions) > maxTrimSessions {
 			r.t.Fatalf("a trim of %d sessions", len(c.Sessions))
@@ -449,7 +452,7 @@ func TestRetainedExpiry(t *testing.T) {
 
 func TestSettings(t *testing.T) {
 	r := newTape(t)
-	if r.store.Limits() != DefaultLimits() || DefaultLimits().MaxBytes != 1<<30 {
+	if r.store.Limits() != DefaultLimits() || DefaultLimits().MaxBytes != NoLimit {
 		t.Fatalf("defaults %+v", DefaultLimits())
 	}
 	r.set("queue.max_messages", "7")
@@ -471,7 +474,9 @@ func TestSettings(t *testing.T) {
 		t.Fatalf("after they were taken away: %+v", got)
 	}
 	for _, tt := range []struct{ key, value, want string }{
-		{"queue.max_messages", "0", `queue.max_messages: "0" is not a valid message count: use a whole number of at least 1`},
+		{"queue.max_messages", "0", ""},
+		{"queue.total_bytes", "0", ""},
+		{"queue.max_messages", "-1", `queue.max_messages: "-1" is not a valid message count: use a whole number of at least 1`},
 		{"queue.max_bytes", "1 pound", `queue.max_bytes: "1 pound" is not a valid size: use a whole number and a unit, such as 64KiB or 1GiB`},
 		{"queue.total_bytes", "99999999999TiB", `queue.total_bytes: "99999999999TiB" is not a valid size: use a whole number and a unit, such as 64KiB or 1GiB`},
 		{"queue.max_age", "5ms", `queue.max_age: "5ms" is not a valid age: use 0 for no limit, or a duration of at least 1s, such as 90m or 168h`},

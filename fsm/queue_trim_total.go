@@ -8,48 +8,25 @@ import (
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
-// maxPlanSets limits how many backlogSets one Plan trims individually.
-const maxPlanSets = 256
-
-// planTotalLimits plans the trims for the cluster-wide limits. It shortens the largest backlogs if it can, and
-// otherwise drops the oldest messages of all sessions.
-func (p *trimPlanner) planTotalLimits() ([]*logpb.Trim, error) {
-	messages, bytes, known := p.t.store.Stored()
-	reason, unit, excess := uint32(TrimTotalMessages), 0, uint64(0)
-	switch l := p.limits; {
-	case !known:
-		return nil, nil
-	case uint64(max(messages, 0)) > l.TotalMessages:
-		excess = uint64(messages) - trimTarget(l.TotalMessages)
-	case uint64(max(bytes, 0)) > l.TotalBytes:
-		reason, unit, excess = TrimTotalBytes, 1, uint64(bytes)-trimTarget(l.TotalBytes)
-	default:
-		return nil, nil
-	}
-	if p.t.counts.collectedIndex.Load() < p.t.counts.trimIndex.Load() && p.t.waitsLeft > 0 {
-		p.t.waitsLeft--
-		return nil, nil
-	}
-	p.t.waitsLeft = maxCollectorWaits
-	limit := trimTarget([2]uint64{p.limits.TotalMessages, p.limits.TotalBytes}[unit])
-	if p.v.visible.tenants.Any() {
-		return p.planLargestTenant(excess, limit, unit, reason)
-	}
-	sets, sure, err := p.measureBacklogs(p.backloggedByTenant()[""], unit)
-	if err != nil || !sure {
-		return nil, err
-	}
-	if p.seeksLeft > 0 {
-		// All backlogs were measured. Any other stored message is acknowledged and about to be collected.
-		queued := p.measuredSize()
-		if excess = min(excess, queued-min(queued, limit)); excess == 0 {
+// planTotalLimits plans the trims for the cluster-wide limits.
+func (p *trimPlanner) planTotalLimits(owners map[string]*ownerBacklog) ([]*logpb.Trim, error) {
+	for _, l := range []sharedLimit{
+		{p.limits.TotalMessages, p.stored[0], 0, TrimTotalMessages}, {p.limits.TotalBytes, p.stored[1], 1, TrimTotalBytes},
+	} {
+		if l.used <= l.limit {
+			continue
+		}
+		if p.t.counts.collectedIndex.Load() < p.t.counts.trimIndex.Load() && p.t.waitsLeft > 0 {
+			p.t.waitsLeft--
+			p.isUnsettled = true
 			return nil, nil
 		}
+		p.t.waitsLeft = maxCollectorWaits
+		if trims, err := p.planExcess(owners, l); len(trims) > 0 || err != nil {
+			return trims, err
+		}
 	}
-	if maxSize, ok := findBacklogCap(sets, excess, maxPlanSets); ok {
-		return p.planBacklogCap(sets, maxSize, unit, reason)
-	}
-	return p.planOldest(excess, unit, reason)
+	return nil, nil
 }
 
 // sessionBacklog is a session and the size of its backlog in messages or bytes, or its excess over its limits.
@@ -57,6 +34,8 @@ type sessionBacklog struct {
 	s    *sess
 	subs []*sub
 	size uint64
+	// begin has the running totals of subs at the start of the backlog, once it is measured.
+	begin [2]uint64
 }
 
 func largestFirst(a, b sessionBacklog) int {
@@ -67,120 +46,167 @@ func largestFirst(a, b sessionBacklog) int {
 // their messages, so space is freed only if all of them drop the same ones.
 type backlogSet []sessionBacklog
 
-// measureBacklogs returns the backlogs, largest first, in messages (unit 0) or bytes (unit 1). sure is false if
-// it ran out of seeks and an unmeasured backlog may be much larger; the next Plan then has better estimates.
-func (p *trimPlanner) measureBacklogs(sessions []*sess, unit int) (all []backlogSet, sure bool, err error) {
+// sessionBacklogs is what some sessions have queued.
+type sessionBacklogs struct {
+	sets []backlogSet // the largest first
+	size uint64       // the sum of the longest backlog on each filter
+	// isComplete is false if the seeks ran out. isUnsure then says that an unmeasured backlog may be much larger; the
+	// next Plan has better estimates.
+	isComplete, isUnsure bool
+}
+
+// measureBacklogs measures sessions in messages (unit 0) or bytes (unit 1), without what the queues of index hold, which
+// may be nil. Each call has its own seeks, so that one tenant cannot hide the backlog of the next.
+func (p *trimPlanner) measureBacklogs(sessions []*sess, unit int, index *protectedIndex) (b sessionBacklogs, _ error) {
 	var todo []sessionBacklog
-	p.longest = map[*filter]uint64{}
 	for _, s := range sessions {
 		list := s.subsForTrim()
 		newest := latestTotals(list)[unit]
-		todo = append(todo, sessionBacklog{s, list, newest - min(newest, s.trimCache.sum[unit])})
+		todo = append(todo, sessionBacklog{s: s, subs: list, size: newest - min(newest, s.trimCache.sum[unit])})
 	}
 	slices.SortFunc(todo, largestFirst)
-	byFilter, largest := map[*filter]backlogSet{}, uint64(0)
-	for ; len(todo) > 0 && p.seeksLeft > 0; todo = todo[1:] {
+	byFilter, longest, largest := map[*filter]backlogSet{}, map[*filter]uint64{}, uint64(0)
+	for p.seeksLeft = maxPlanSeeks; len(todo) > 0 && p.seeksLeft > 0; todo = todo[1:] {
 		q := todo[0]
-		most, err := p.measureSession(&q, unit)
+		most, err := p.measureSession(&q, unit, index, longest)
 		if err != nil {
-			return nil, false, err
+			return b, err
 		}
-		byFilter[most], largest = append(byFilter[most], q), max(largest, q.size)
+		if largest = max(largest, latestTotals(q.subs)[unit]-q.begin[unit]); most != nil {
+			byFilter[most] = append(byFilter[most], q)
+		}
 	}
 	for _, h := range byFilter {
 		slices.SortFunc(h, largestFirst)
-		all = append(all, h)
+		b.sets = append(b.sets, h)
 	}
-	slices.SortFunc(all, func(a, b backlogSet) int { return largestFirst(a[0], b[0]) })
-	p.missedBacklogs = p.missedBacklogs || len(todo) > 0
-	return all, len(todo) == 0 || todo[0].size/2 <= largest, nil
+	slices.SortFunc(b.sets, func(x, y backlogSet) int { return largestFirst(x[0], y[0]) })
+	for _, size := range longest {
+		b.size += size
+	}
+	p.seeksLeft = maxPlanSeeks
+	b.isComplete, b.isUnsure = len(todo) == 0, len(todo) > 0 && todo[0].size/2 > largest
+	return b, nil
 }
 
-// measuredSize returns the total of the last measureBacklogs, in which sessions on one filter count once.
-func (p *trimPlanner) measuredSize() (sum uint64) {
-	for _, size := range p.longest {
-		sum += size
-	}
-	return sum
-}
-
-// measureSession sets q.size, in messages (unit 0) or bytes (unit 1), and returns the filter with most of it.
-func (p *trimPlanner) measureSession(q *sessionBacklog, unit int) (most *filter, err error) {
-	var begin [2]uint64
+// measureSession sets q.size as measureBacklogs describes, and returns the filter with most of it. It removes the shared
+// subscriptions from q, and notes in longest the longest backlog on each filter.
+func (p *trimPlanner) measureSession(q *sessionBacklog, unit int, index *protectedIndex, longest map[*filter]uint64) (most *filter, _ error) {
 	var largest uint64
-	q.size = 0
-	for i, n := range q.subs {
-		newest := latestTotals(q.subs[i : i+1])[unit]
-		passed, err := p.totalsAt(q.subs[i:i+1], q.s.cursorPos())
+	all, from, start := q.subs, q.s.cursorPos(), [2]uint64{}
+	q.size, q.subs = 0, nil
+	for i, n := range all {
+		newest := latestTotals(all[i : i+1])[unit]
+		passed, err := p.totalsAt(all[i:i+1], from)
 		if err != nil {
 			return nil, err
 		}
-		size := newest - min(newest, passed[unit])
-		p.longest[n.filter] = max(p.longest[n.filter], size)
+		if start[0], start[1] = start[0]+passed[0], start[1]+passed[1]; n.isShared() {
+			continue
+		}
+		part, err := index.unheldPart(n, max(from, n.since))
+		if err != nil {
+			return nil, err
+		}
+		size := uint64(part * float64(newest-min(newest, passed[unit])))
+		longest[n.filter] = max(longest[n.filter], size)
 		if q.size += size; size > largest {
 			most, largest = n.filter, size
 		}
-		begin[0], begin[1] = begin[0]+passed[0], begin[1]+passed[1]
+		q.subs, q.begin = append(q.subs, n), [2]uint64{q.begin[0] + passed[0], q.begin[1] + passed[1]}
 	}
-	q.s.trimCache.sum = begin
+	q.s.trimCache.sum = start
 	return most, nil
 }
 
-// findBacklogCap returns the common size to which the largest backlogs must be trimmed to free excess. It fails
-// if the excess is spread over more than maxSets backlogs of about the same size.
-func findBacklogCap(sets []backlogSet, excess, maxSets uint64) (size uint64, ok bool) {
+// findBacklogCap returns the common size to which the largest backlogs must be trimmed to free excess.
+func (b sessionBacklogs) findBacklogCap(excess uint64) uint64 {
 	sum := uint64(0)
-	for i, h := range sets {
+	for i, h := range b.sets {
 		n, next := uint64(i+1), uint64(0)
-		if sum += h[0].size; i+1 < len(sets) {
-			next = sets[i+1][0].size
+		if sum += h[0].size; i+1 < len(b.sets) {
+			next = b.sets[i+1][0].size
 		}
-		switch freed := sum - n*next; {
-		case freed >= excess:
-			return (sum - excess) / n, true
-		case n == maxSets:
-			return next, freed >= excess/2
+		if sum-n*next >= excess {
+			return (sum - excess) / n
 		}
 	}
-	return 0, false
+	// Much of the backlog is on filters that are no session's largest, so each loses the same part.
+	return uint64(float64(b.sets[0][0].size) * float64(b.size-min(b.size, excess)) / float64(b.size))
 }
 
-// planBacklogCap plans a trim of every backlog that exceeds maxSize messages (unit 0) or bytes (unit 1).
-func (p *trimPlanner) planBacklogCap(sets []backlogSet, maxSize uint64, unit int, reason uint32) (out []*logpb.Trim, err error) {
-	for _, h := range sets {
-		if h[0].size <= maxSize {
+// planLargest plans to free excess from the largest backlogs of b. The next Plan continues if they are many.
+func (p *trimPlanner) planLargest(b sessionBacklogs, excess uint64, l sharedLimit) (out []*logpb.Trim, err error) {
+	if len(b.sets) == 0 {
+		return nil, nil
+	}
+	maxSize := b.findBacklogCap(excess)
+	for _, h := range b.sets[:min(len(b.sets), maxPlanSessions)] {
+		// Equal backlogs of one message each would all be emptied, so stop once enough is freed.
+		if h[0].size <= maxSize || excess == 0 || p.seeksLeft <= 0 {
 			break
 		}
-		to, dropped, err := p.findTrimPos(h, h[0].size-maxSize, unit)
-		if err != nil {
+		var freed uint64
+		if out, freed, err = p.planSet(out, h, maxSize, excess, l); err != nil {
 			return nil, err
 		}
-		for _, q := range h {
-			if q.size <= maxSize || q.s.cursorPos() >= to {
-				continue
-			}
-			end, err := p.totalsAt(q.subs, to)
-			if err != nil {
-				return nil, err
-			}
-			if len(out) == 0 || len(out[len(out)-1].Sessions) == maxTrimSessions {
-				out = append(out, &logpb.Trim{Reason: reason})
-			}
-			trim := out[len(out)-1]
-			trim.Sessions = append(trim.Sessions, &logpb.SessionTrim{Client: q.s.client, Incarnation: q.s.incarnation, To: uint64(to)})
-			trim.Dropped, dropped = trim.Dropped+dropped, 0
-			p.t.dropped[q.s.client] = end[0] - min(end[0], q.s.trimCache.sum[0])
-		}
+		excess -= min(excess, freed)
 	}
 	return out, nil
+}
+
+// planSet appends to out the trims that bring the sessions of h to maxSize, and returns how much that frees. It stops early
+// if what they do not share with the first one adds up to excess.
+func (p *trimPlanner) planSet(out []*logpb.Trim, h backlogSet, maxSize, excess uint64, l sharedLimit) ([]*logpb.Trim, uint64, error) {
+	to, err := p.findTrimPos(h, h[0].size-maxSize, l.unit)
+	if err != nil {
+		return nil, 0, err
+	}
+	var freed, ofFirst uint64
+	counted := map[*filter]bool{}
+	for i, q := range h {
+		if q.size <= maxSize || freed-ofFirst >= excess {
+			break
+		}
+		end, err := p.totalsAt(q.subs, to)
+		if err != nil {
+			return nil, 0, err
+		}
+		if end[0] <= q.begin[0] {
+			continue
+		}
+		own, err := p.totalsBetween(slices.DeleteFunc(slices.Clone(q.subs), func(n *sub) bool { return counted[n.filter] }), q.s.cursorPos(), to)
+		if err != nil {
+			return nil, 0, err
+		}
+		for _, n := range q.subs {
+			counted[n.filter] = true
+		}
+		if freed += own[l.unit]; i == 0 {
+			ofFirst = freed
+		}
+		p.t.dropped[q.s.client] = end[0] - q.begin[0]
+		out = appendTrim(out, &logpb.SessionTrim{Client: q.s.client, Incarnation: q.s.incarnation, To: uint64(to)}, l.reason, own[0])
+	}
+	return out, freed, nil
+}
+
+// totalsBetween returns the messages and bytes that were queued for subs after one position, and up to another.
+func (p *trimPlanner) totalsBetween(subs []*sub, from, to session.Pos) ([2]uint64, error) {
+	begin, err := p.totalsAt(subs, from)
+	if err != nil {
+		return [2]uint64{}, err
+	}
+	end, err := p.totalsAt(subs, to)
+	return [2]uint64{end[0] - min(end[0], begin[0]), end[1] - min(end[1], begin[1])}, err
 }
 
 // maxSetFilters is the number of filters at which findTrimPos stops adding those of further sessions.
 const maxSetFilters = 32
 
 // findTrimPos returns the position up to which the sessions in h must be trimmed to free amount messages
-// (unit 0) or bytes (unit 1), and the number of messages that this drops.
-func (p *trimPlanner) findTrimPos(h backlogSet, amount uint64, unit int) (to session.Pos, dropped uint64, err error) {
+// (unit 0) or bytes (unit 1).
+func (p *trimPlanner) findTrimPos(h backlogSet, amount uint64, unit int) (session.Pos, error) {
 	subs, from := slices.Clone(h[0].subs), h[0].s.cursorPos()
 	for _, q := range h[1:] {
 		for _, n := range q.subs {
@@ -191,33 +217,12 @@ func (p *trimPlanner) findTrimPos(h backlogSet, amount uint64, unit int) (to ses
 	}
 	begin, err := p.totalsAt(subs, from)
 	if err != nil {
-		return 0, 0, err
+		return 0, err
 	}
-	to, err = bisect(from, p.v.pos, func(at session.Pos) (bool, error) {
+	return bisect(from, p.v.pos, func(at session.Pos) (bool, error) {
 		end, err := p.totalsAt(subs, at)
 		return end[unit] >= begin[unit]+amount, err
 	})
-	if err != nil {
-		return 0, 0, err
-	}
-	end, err := p.totalsAt(subs, to)
-	return to, end[0] - min(end[0], begin[0]), err
-}
-
-// planOldest plans one trim of all sessions that drops the oldest excess messages (unit 0) or bytes (unit 1).
-func (p *trimPlanner) planOldest(excess uint64, unit int, reason uint32) ([]*logpb.Trim, error) {
-	trim, freed := &logpb.Trim{Reason: reason}, uint64(0)
-	err := p.eachMessage(0, func(at session.Pos, o messageSummary) bool {
-		if freed += [2]uint64{1, o.size}[unit]; at > p.t.allUpTo {
-			trim.All, trim.Dropped = uint64(at), trim.Dropped+1
-		}
-		return freed < excess && trim.Dropped < maxPlanMessages
-	})
-	if err != nil || trim.All == 0 {
-		return nil, err
-	}
-	p.t.allUpTo = session.Pos(trim.All)
-	return []*logpb.Trim{trim}, nil
 }
 
 // eachMessage calls f for the stored messages from a position on, in order, until f returns false.

@@ -10,7 +10,7 @@ import (
 // exceed a limit until one of them is reached or its subscriptions change, and only then is it due again.
 // The apply lock guards all of this. It is not stored, and what apply stores does not depend on it.
 type trimWatch struct {
-	due   map[*sess]struct{} // nil on a node that has not planned yet
+	due   map[*sess]struct{} // nil on a node that has not planned yet, and while sessions have no limits
 	limit [2]uint64          // the per-session limits from which the thresholds were computed
 }
 
@@ -74,6 +74,11 @@ func (t *Trimmer) findCandidates() (st *state, found []sessionBacklog) {
 	t.store.mu.Lock()
 	st = t.store.state
 	due, limit := st.watch.due, [2]uint64{st.limits.MaxMessages, st.limits.MaxBytes}
+	if limit == [2]uint64{NoLimit, NoLimit} {
+		st.watch = trimWatch{}
+		t.store.mu.Unlock()
+		return st, nil
+	}
 	if limit != st.watch.limit { // This includes the first Plan on this state.
 		due = make(map[*sess]struct{}, len(st.sessions))
 		for _, s := range st.sessions {
@@ -93,7 +98,7 @@ func (t *Trimmer) findCandidates() (st *state, found []sessionBacklog) {
 		}
 		s.postponed = 0
 		if excess := s.estimateExcess(limit); excess > 0 {
-			found = append(found, sessionBacklog{s, s.subList(), excess})
+			found = append(found, sessionBacklog{s: s, subs: s.subList(), size: excess})
 			st.watch.markDue(s)
 		}
 		t.pauseLock(1 + subs)

@@ -430,9 +430,14 @@ func (l *refusalLog) putSettings() {
 		}
 		l.accept(commands...)
 		var changed []string
-		for i, text := range limitTexts(l.store.Limits()) {
-			if text != defaults[i] {
-				changed = append(changed, text)
+		limits := l.store.Limits()
+		shown := limits
+		if suffix != "" {
+			shown.MaxBytes = 1 << 30 // This default of b515b8a has changed. Only the leader reads it, and apply does not.
+		}
+		for i, text := range limitTexts(limits) {
+			if text != defaults[i] || value == "9223372036854775807" && strings.HasPrefix(text, "messages=") {
+				changed = append(changed, limitTexts(shown)[i])
 			}
 		}
 		l.reportf("settings *%s = %q: %v", suffix, value, changed)

@@ -130,6 +130,7 @@ type visibleState struct {
 	wallOffsets    []wallOffset      // likewise
 	apiTokens      *sync.Map         // id -> *logpb.ApiToken
 	limits         Limits
+	fullQueues     FullQueues // never changed in place
 	stored         *queueTotals
 	wills          *connectedWills
 	noTopicAliases bool // see SettingNoTopicAliases

@@ -14,8 +14,8 @@ const DefaultSuffix = ".default"
 
 const (
 	settingTotalBytes = "queue.total_bytes"
-	// settingTotalDefault overrides the default of queue.total_bytes if the volumes are too small for it. Only
-	// the leader writes it. It is replicated so that it survives elections.
+	// settingTotalDefault is the default of queue.total_bytes that fits the volumes. Only the leader writes it. It
+	// is replicated so that it survives elections. Without it nothing is dropped, and a low disk refuses publishes.
 	settingTotalDefault = settingTotalBytes + DefaultSuffix
 	// settingHeadBytes overrides maxOpenBytes if the volumes are too small for it. Only the leader writes it.
 	settingHeadBytes = "history.head_bytes"
@@ -51,7 +51,9 @@ func (s *Store) FitQueues(usable []uint64) *logpb.SettingPut {
 	switch {
 	case settings[settingTotalBytes] != "":
 		// Keep no adapted default while the limit is set, because unsetting the limit would apply it at once.
-	case fit >= DefaultLimits().TotalBytes:
+	case settings[settingTotalDefault] == "":
+		// The first value leaves room beside a backlog that is already there.
+		value = fmt.Sprintf("%dMiB", max(fit>>20, uint64(max(bytes+bytes/4, 0)+1<<20-1)>>20))
 	case fit < s.Limits().TotalBytes && uint64(max(bytes, 0)) > fit/2:
 		return nil // Lower it once the backlog is delivered. Until then, a low disk refuses publishes.
 	default:

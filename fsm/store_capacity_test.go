@@ -8,7 +8,7 @@ import (
 
 func TestFitQueues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const mib, large, unfitted = 1 << 20, 1 << 40, 32 << 30
+		const mib, large, third = 1 << 20, 3 << 40, 1 << 40
 		r, fill := backlogTape(t, nil)
 		fits := func(when string, want uint64, usable ...uint64) {
 			t.Helper()
@@ -23,21 +23,24 @@ func TestFitQueues(t *testing.T) {
 				t.Fatalf("%s: messages were dropped", when)
 			}
 		}
-		fits("one small node of three", unfitted, large, 6*mib, large)
-		fits("one small node of two", unfitted, 6*mib, large)
+		fits("before the volumes are known", NoLimit)
 		fill(96, "one")
-		fits("upgraded with a backlog above the fit", unfitted, 6*mib)
-		fits("with a backlog near the fit", unfitted, 12*mib)
+		fits("upgraded with a backlog above the fit", 4*mib, 6*mib)
+		fits("one small node of three", third, large, 6*mib, large)
+		fits("one small node of two", third, 6*mib, large)
+		fits("with a backlog near the fit", third, 12*mib)
 		r.purge("one")
 		fits("backlog gone", 2*mib, 6*mib, large, 6*mib)
 		r.set(settingTotalBytes, "1GiB")
 		fill(96, "one")
 		fits("set by the operator", 1<<30, 6*mib)
+		r.set(settingTotalBytes, "0")
+		fits("switched off by the operator", NoLimit, 6*mib)
 		r.set(settingTotalBytes, "")
-		fits("unset with a backlog", unfitted, 6*mib)
+		fits("unset with a backlog", 4*mib, 6*mib)
 		fits("volumes grown", 40*mib, 120*mib)
 		fits("volumes replaced by smaller ones", 40*mib, 6*mib)
-		fits("large volumes", unfitted, large)
+		fits("large volumes", third, large)
 	})
 }
 

@@ -85,10 +85,15 @@ func (t *Tenant) contains(filter string) bool { return tenancy.PrefixLen(t.Names
 func (tt *tenantTable) queueLimitsOf(s *sess) Volume {
 	l := &tt.limits
 	messages, bytes := l.MaxMessages, l.MaxBytes
-	if c, _ := tt.visible.connectorForClient(s.client); c != nil {
-		messages, bytes = cmp.Or(c.Put.MaxMessages, l.TotalMessages), cmp.Or(c.Put.MaxBytes, l.TotalBytes)
+	c, _ := tt.visible.connectorForClient(s.client)
+	if c != nil {
+		messages, bytes = cmp.Or(c.Put.MaxMessages, NoLimit), cmp.Or(c.Put.MaxBytes, NoLimit)
 	}
-	return Volume{Messages: min(messages, l.TotalMessages), Bytes: min(bytes, l.TotalBytes)}
+	total := [2]uint64{l.TotalMessages, l.TotalBytes}
+	if c != nil || s.isPlaceholder() {
+		total = protectedLimits(*l, tt.List())[""] // A flood must be throttled before it makes the queue refuse others.
+	}
+	return Volume{Messages: min(messages, total[0]), Bytes: min(bytes, total[1])}
 }
 
 // shareOfHistory requires that the history is half full, because an intake is not compressed.

@@ -196,7 +196,7 @@ func TestFloodCostsOnlyItsTenant(t *testing.T) {
 		r.mustApply(tenantItem("beta", nil))
 		r.away("$tenant/beta/d", "beta/#")
 		r.mustApply(sizedMessage("beta/x", 5000, false)) // This is the oldest and the largest backlog.
-		for i := range 2 * maxPlanSets {
+		for i := range 512 {
 			r.away(fmt.Sprint("$tenant/acme/", i), fmt.Sprint("acme/", i))
 			r.mustApply(sizedMessage(fmt.Sprint("acme/", i), 100, false))
 		}

@@ -63,15 +63,13 @@ func (p *Plan) stricterLimits() (all []StricterLimit) {
 	all = append(all, limitsWithoutEquivalent("limits.connect_timeout", "abuse.user_failures", "abuse.address_failures", "abuse.scan_limit")...)
 	for _, k := range fsm.SettingKeys() {
 		switch k.Key {
-		case "queue.max_messages":
-			add(theirs.MaxQueuedMessages == 0, k.Key, k.Default, noLimit)
-		case "queue.max_bytes":
-			add(theirs.MaxQueuedBytes <= 0, k.Key, k.Default, noLimit)
-		case "queue.total_messages", "queue.total_bytes", "retained.max_bytes":
+		case "queue.total_bytes":
+			add(true, k.Key, "a third of the volume", noLimit)
+		case "retained.max_bytes":
 			add(true, k.Key, k.Default, noLimit)
 		}
 	}
-	add(true, "a full queue", "drops its oldest messages", "drops the newest messages")
+	add(true, "a full queue", "a session drops its oldest messages", "drops the newest messages")
 	add(true, "shared subscriptions", "1000 groups per filter", noLimit)
 	add(true, "reserved topics", "clients cannot publish under $presence, $refused, $connect, $history, $alarms and $CONTROL, regardless of ACL rules", "ordinary topics, except $CONTROL")
 	add(len(p.users)+len(p.tenants) > 0 || p.usesCertIdentity(), "a client ID that is in use by another user's connection or session",

@@ -41,6 +41,7 @@ func (n *Node) openBroker(ctx context.Context) (err error) {
 		Migration: migration{n}, EndForTakeover: n.takeover.endRemote, NoMemoryFor: n.pressure.isHeavyUser, RetainedFull: n.retained.full.Load,
 		OnUnrecorded:   n.history.CountSkipped,
 		DefaultAliases: n.store.DefaultTopicAliases,
+		FullQueues:     n.store,
 		Receipts:       n.store.ReceiptFilters,
 		SeparateCopies: n.store.SeparateCopies,
 		EMQX:           func() bool { return n.store.Limits().EMQX },

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"crypto/x509"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -71,9 +72,14 @@ func (n *Node) gauges() []gauge {
 		}
 	}
 	limit := func(of func(fsm.Limits) uint64) func() float64 {
-		return func() float64 { return float64(of(n.store.Limits())) }
+		return func() float64 {
+			if limit := of(n.store.Limits()); limit != fsm.NoLimit {
+				return float64(limit)
+			}
+			return math.Inf(1)
+		}
 	}
-	const quota = "Queue limits from the cluster settings: max_messages and max_bytes per session, total_messages and total_bytes for the whole cluster."
+	const quota = "Queue limits from the cluster settings: max_messages and max_bytes per session, total_messages and total_bytes for the whole cluster. +Inf means no limit."
 	const membersHelp = "Cluster members, by whether the Raft log records them as up and by whether they are voters."
 	out := []gauge{
 		{"node_ready", "1 if this node is serving clients, as reported by /readyz.", nil, func() float64 { return metricset.Bool(n.Ready().Ready()) }},

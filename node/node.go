@@ -205,7 +205,7 @@ func openOnce(ctx context.Context, cfg config.Config, deps Deps, damage *bootstr
 		{"connectors", n.openConnectors},
 		{"shortage", n.pressure.start},
 		{"queue default", n.queues.startFitToVolumes},
-		{"tenants' floods", n.queues.serveIntakes},
+		{"queue limits", n.queues.serve},
 		{"operator", n.openOperator},
 		{"gossip", n.openGossip},
 		{"mesh", n.startMesh},

@@ -30,7 +30,8 @@ type queueLimiter struct {
 	dropped *prometheus.CounterVec
 	total   atomic.Int64 // sum of dropped, for $SYS
 
-	intakesRPC *cluster.RPC[cluster.None, []fsm.Intake]
+	intakesRPC      *cluster.RPC[cluster.None, []fsm.Intake]
+	unknownUsersRPC *cluster.RPC[cluster.None, bool]
 
 	stamp     int64     // cluster time of the last Raft log entry that trim saw
 	stampSeen time.Time // when trim first saw that value
@@ -45,14 +46,19 @@ var trimReasons = [...]string{
 	fsm.TrimTotalMessages: "total_messages", fsm.TrimTotalBytes: "total_bytes", fsm.TrimTenantBytes: "tenant_bytes",
 }
 
+// droppedAbandoned is that label for the messages of sessions that nobody can resume.
+const droppedAbandoned = "abandoned"
+
 // open creates the trimmer and registers the queue metrics.
 func (q *queueLimiter) open(context.Context) error {
 	q.trimmer = q.n.store.NewTrimmer()
+	q.trimmer.OnlyStoredUsers = q.onlyStoredUsers
 	set := metricset.New(q.n.reg, "mqcluster_queue_")
 	q.dropped = set.CounterVec("dropped_total",
 		"Queued messages that this node dropped as leader because a limit was reached, by limit: per session (messages, "+
 			"bytes), by age (including expired messages), or cluster-wide (total_messages, total_bytes; each message counted "+
 			"once), or per tenant (tenant_bytes). "+
+			"abandoned counts those that sessions of removed users lost first at one of the last three. "+
 			"share_ended counts those of share groups that were deleted with a subscription or session. "+
 			"session_ended and unsubscribed count the unacknowledged messages that were deleted with a session or subscription, "+
 			"retained_expired counts retained messages, and will counts wills whose client had lost access. "+
@@ -62,6 +68,7 @@ func (q *queueLimiter) open(context.Context) error {
 			q.dropped.WithLabelValues(reason)
 		}
 	}
+	q.dropped.WithLabelValues(droppedAbandoned)
 	q.dropped.WithLabelValues(problems.ShareEnded)
 	q.dropped.WithLabelValues(problems.DelayedLate)
 	q.dropped.WithLabelValues(problems.DelayedDenied)
@@ -73,6 +80,8 @@ func (q *queueLimiter) open(context.Context) error {
 		func() float64 { messages, _, _ := q.n.store.Stored(); return float64(messages) })
 	set.GaugeFunc("stored_bytes", "Bytes of messages queued for sessions in this node's store, each message counted once.",
 		func() float64 { _, bytes, _ := q.n.store.Stored(); return float64(bytes) })
+	set.GaugeFunc("refusing", "Connectors and share groups that are full, so that publishes to them are refused.",
+		func() float64 { return float64(len(q.n.store.FullQueues())) })
 	return set.Err()
 }
 
@@ -123,8 +132,8 @@ func (q *queueLimiter) reportDrops() {
 	}
 }
 
-// trim proposes, on the leader, to drop the oldest messages of the queues that exceed a limit. On every node, it calls
-// reviewFloods.
+// trim proposes, on the leader, which queues are full, and to drop the oldest messages of those that exceed a limit. On
+// every node, it calls reviewFloods.
 func (q *queueLimiter) trim(ctx context.Context) {
 	q.reportDrops()
 	// Extrapolate cluster time, because messages also age while the Raft log is idle.
@@ -141,6 +150,11 @@ func (q *queueLimiter) trim(ctx context.Context) {
 		q.n.log.Warn("failed to check the queue limits; retrying", "err", err)
 		return
 	}
+	if put := q.trimmer.FullQueuesChange(); put != nil {
+		if err := q.n.cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_SettingPut{SettingPut: put}}); err != nil {
+			q.n.log.Debug("failed to record which queues are full; retrying", "err", err)
+		}
+	}
 	for _, t := range trims {
 		if err := q.n.cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_Trim{Trim: t}}); err != nil {
 			q.n.log.Debug("failed to trim queues that exceed a limit; retrying", "err", err)
@@ -148,13 +162,33 @@ func (q *queueLimiter) trim(ctx context.Context) {
 		}
 		q.n.broker.TraceTrim(t, "limit of the queue: "+trimReasons[t.Reason])
 		q.total.Add(int64(t.Dropped))
-		q.dropped.WithLabelValues(trimReasons[t.Reason]).Add(float64(t.Dropped))
+		label := trimReasons[t.Reason]
+		if len(t.Sessions) > 0 && q.trimmer.IsAbandoned(t.Sessions[0].Client) {
+			label = droppedAbandoned
+		}
+		q.dropped.WithLabelValues(label).Add(float64(t.Dropped))
 		q.recordTrim(t)
 	}
 }
 
-// serveIntakes registers the RPC by which a node that has started learns what tenants have added to the park's queues.
-func (q *queueLimiter) serveIntakes(context.Context) error {
+// onlyStoredUsers reports whether every member confirms that it admits no user that the cluster does not store.
+func (q *queueLimiter) onlyStoredUsers() bool {
+	ctx, cancel := context.WithTimeout(q.n.ctx, trimInterval)
+	defer cancel()
+	for _, a := range q.unknownUsersRPC.CallAll(ctx, cluster.None{}) {
+		if a.Err != nil || a.Out {
+			return false
+		}
+	}
+	return true
+}
+
+// serve registers the RPC of onlyStoredUsers, and the one by which a node that has started learns what tenants have added
+// to the park's queues.
+func (q *queueLimiter) serve(context.Context) error {
+	q.unknownUsersRPC = cluster.Serve(q.n.cluster, "/v1/unknown-users", func(context.Context, cluster.None) (bool, error) {
+		return q.n.access.AdmitsUnknownUsers(), nil
+	})
 	q.intakesRPC = cluster.Serve(q.n.cluster, "/v1/intakes", func(context.Context, cluster.None) ([]fsm.Intake, error) {
 		return q.n.store.Intakes(), nil
 	})
@@ -192,6 +226,8 @@ func (q *queueLimiter) recordTrim(t *logpb.Trim) {
 		reason, key, name := problems.QueueFull, "client", s.Client
 		if filter := q.n.store.ShareFilterOf(s.Client); filter != "" {
 			reason, key, name = problems.ShareFull, "group", filter
+		} else if q.trimmer.IsAbandoned(s.Client) {
+			reason = problems.QueueAbandoned
 		}
 		q.n.problems.Record(problems.Report{
 			Reason: reason, Client: name, User: q.n.store.Session(s.Client).GetUser(), Count: dropped, Detail: limit,

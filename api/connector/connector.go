@@ -77,8 +77,8 @@ type State struct {
 	BacklogBytes int64     `json:"backlog_bytes"`      // their size
 	Oldest       time.Time `json:"oldest,omitzero"`    // when the oldest of them was published
 	Refused      int64     `json:"refused"`            // the number of stored messages that it could not deliver
-	MaxMessages  int64     `json:"max_messages"`       // its queue limit in messages: its own, or else the cluster's
-	MaxBytes     int64     `json:"max_bytes"`          // its queue limit in bytes
+	MaxMessages  int64     `json:"max_messages"`       // its queue limit in messages: its own, or else the cluster's; 0 if there is none
+	MaxBytes     int64     `json:"max_bytes"`          // its queue limit in bytes; 0 if there is none
 	Counts       *Counts   `json:"counts,omitempty"`   // where its messages are
 	Backfill     *Backfill `json:"backfill,omitempty"` // progress of a sink that was created with since
 }

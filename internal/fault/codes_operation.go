@@ -29,6 +29,8 @@ var (
 		"is not a valid age recipient: use one that begins with age1, as printed by mqcluster backup keygen or age-keygen")
 	BackupNeedsVoter = declare(Conflict, "backup_needs_voter",
 		"node %s is not a voter, and only voters have the CA key: take backups on a voter", "node")
+	QueueRefusing = declare(Unavailable, "queue_refusing",
+		"the message would join the full queue %s: publish it again when that connector or share group has delivered some of its backlog", "queue")
 	BackupDiskFull = declare(Unavailable, "backup_disk_full",
 		"the disk of node %s is nearly full, and the node needs the remaining space: free some disk space, or write the backup to another disk", "node")
 	BackupNotScheduled = declare(Conflict, "backup_not_scheduled",
@@ -93,5 +95,5 @@ var (
 	RetainedQuotasTooLarge = declare(noKind, "retained_quotas_too_large",
 		"the tenants' retained_bytes add up to more than the setting retained.max_bytes, at which everybody's new topics are refused")
 	QueueQuotasTooLarge = declare(noKind, "queue_quotas_too_large",
-		"the tenants' queue_bytes add up to more than the setting queue.total_bytes, at which the tenant with the most loses messages")
+		"the tenants' queue_bytes add up to more than the setting queue.total_bytes, at which the tenant whose sessions hold the most loses messages")
 )

@@ -52,6 +52,9 @@ const (
 	EMQXOff   = "emqx_off"   // a subscription needs the setting compatibility.emqx
 	EMQXTopic = "emqx_topic" // a subscription is to a system topic of EMQX that has no equivalent
 
+	QueueRefusing  = "queue_refusing"  // a message was refused, because it would join a full connector or share group
+	QueueAbandoned = "queue_abandoned" // the queues were full, and a session that nobody can resume has lost its messages
+
 	DelayedLate   = "delayed_late"   // a delayed message was overdue
 	DelayedDenied = "delayed_denied" // its publisher had lost access
 
@@ -249,7 +252,7 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 		return KindPermission, "too many topic levels", "use shorter topics, or raise limits.topic_levels"
 
 	case QueueFull:
-		return KindQueue, "queue full, oldest messages dropped", "find out why the client is offline or slow; if it is expected to be offline this long, raise queue.max_messages or queue.max_bytes with mqcluster setting set"
+		return KindQueue, "queue full, oldest messages dropped", "find out why the client is offline or slow; if it is expected to be offline this long, raise the limit that was reached with mqcluster setting set"
 	case ShareFull:
 		return KindQueue, "backlog of a share group full, oldest messages dropped", "find slow or offline members with " +
 			"mqcluster share show, and add workers; or raise queue.max_messages or queue.max_bytes with mqcluster setting set"
@@ -263,7 +266,12 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 		return KindQueue, "a message on which workers keep failing was set aside",
 			"inspect it with mqcluster share refused GROUP, and then use --retry or --clear"
 	case QueuesFull:
-		return KindQueue, "cluster-wide queue limit reached, oldest messages dropped", "end unused sessions with mqcluster session end, or raise queue.total_messages and queue.total_bytes"
+		return KindQueue, "cluster-wide queue limit reached, oldest messages dropped", "end unused sessions with mqcluster session end, enlarge the volumes, or raise queue.total_messages and queue.total_bytes if they are set"
+	case QueueAbandoned:
+		return KindQueue, "no room for the queue of a removed user, messages dropped", "end the session with mqcluster session end"
+	case QueueRefusing:
+		return KindLimit, "publish refused, because a connector or share group is full", "repair the connector's target or start the group's " +
+			"workers, and retry or clear their rejected messages; or raise queue.total_bytes or the tenant's quota. Publishes resume by themselves"
 	case BufferFull:
 		return KindQueue, "slow consumer, messages dropped", "find out why the client is slow, or give it a persistent session; limits.memory and limits.client_buffer limit the messages buffered for it"
 	case TooLarge:

@@ -25,6 +25,7 @@ import (
 
 // State is the part of fsm.Store that the service reads.
 type State interface {
+	FullQueueFor(topic, publisher, tenant string) string
 	Objects() fsm.Objects
 	Policy() *auth.Policy
 	Session(client string) *logpb.Session
@@ -282,6 +283,10 @@ func (i *importer) importRetained(all []api.ImportMessage) ([]api.ImportOutcome,
 		case err != nil:
 			w.setOutcome(at, api.ImportFailed, err.Error())
 		case old == nil, i.overwrite && !same:
+			if queue := i.Store.FullQueueFor(m.Topic, id, api.TenantFrom(i.ctx)); queue != "" && m.QoS > 0 {
+				w.setOutcome(at, api.ImportFailed, fault.QueueRefusing.New(queue).Error())
+				continue
+			}
 			i.submit(w, at, state, &logpb.Item{Kind: &logpb.Item_Publish{Publish: &logpb.Publish{
 				Client: id, Epoch: epoch, Topic: m.Topic, Payload: m.Payload, Properties: m.Properties,
 				Qos: uint32(m.QoS), PacketId: uint32(at%65535 + 1), Retain: true, Expiry: m.Expiry,

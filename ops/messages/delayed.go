@@ -24,7 +24,7 @@ func (s *Service) publishDelayed(ctx context.Context, m api.Message) (api.Publis
 		return api.Published{}, fault.DelayInvalid.New(m.Topic, topics.MaxDelay)
 	}
 	m.Topic = target
-	if err := cmp.Or(s.checkMessage(&m), s.checkDiskSpace()); err != nil {
+	if err := cmp.Or(s.checkMessage(ctx, &m), s.checkDiskSpace()); err != nil {
 		return api.Published{}, err
 	}
 	p := PublishItem(m).GetAdminPublish()

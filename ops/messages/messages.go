@@ -32,6 +32,7 @@ import (
 // State is the part of fsm.Store that the service reads.
 type State interface {
 	EachDelayed(due int64, pos uint64, f func(*logpb.Delayed) bool) error
+	FullQueueFor(topic, publisher, tenant string) string
 	Holder(client string) fsm.Holder
 	Policy() *auth.Policy
 	RetainedLevels(under string, yield func(level string, m *session.Message, below bool) bool) error
@@ -91,7 +92,7 @@ func checkPublishTopic(topic string) error {
 }
 
 // checkMessage refuses a message that cannot be published, and moves its text into its payload.
-func (s *Service) checkMessage(m *api.Message) error {
+func (s *Service) checkMessage(ctx context.Context, m *api.Message) error {
 	if m.Text != "" {
 		if len(m.Payload) > 0 {
 			return fault.Errorf(fault.Invalid, "payload and text are both set: specify only one")
@@ -114,6 +115,9 @@ func (s *Service) checkMessage(m *api.Message) error {
 	if err := checkProperties(m.Properties, s.Broker.Config().MaxPacketSize-len(m.Payload)); err != nil {
 		return err
 	}
+	if queue := s.Store.FullQueueFor(m.Topic, "", api.TenantFrom(ctx)); queue != "" && m.QoS > 0 {
+		return fault.QueueRefusing.New(queue)
+	}
 	if m.QoS > 0 || m.Retain && len(m.Payload) > 0 {
 		return s.checkDiskSpace()
 	}
@@ -133,7 +137,7 @@ func (s *Service) Publish(ctx context.Context, m api.Message) (api.Published, er
 	if topics.IsDelayed(m.Topic) {
 		return s.publishDelayed(ctx, m)
 	}
-	if err := s.checkMessage(&m); err != nil {
+	if err := s.checkMessage(ctx, &m); err != nil {
 		return api.Published{}, err
 	}
 	r, err := s.proposeMessage(ctx, m)
@@ -323,7 +327,7 @@ func firstRoutePage(all []api.Route, limit, maxBytes int) api.Page[api.Route] {
 
 // PublishReport publishes a message like Publish, and reports for whom it was delivered, queued or dropped.
 func (s *Service) PublishReport(ctx context.Context, m api.Message) (api.PublishReport, error) {
-	if err := s.checkMessage(&m); err != nil {
+	if err := s.checkMessage(ctx, &m); err != nil {
 		return api.PublishReport{}, err
 	}
 	return s.Explorer.Report(ctx, m, func() (fsm.Result, error) { return s.proposeMessage(ctx, m) })

@@ -33,7 +33,7 @@ func (s *Service) Request(ctx context.Context, q api.DeviceRequest) (out api.Req
 	}
 	wait := cmp.Or(time.Duration(q.Wait)*time.Millisecond, api.DefaultRequestWait)
 	m := requestMessage(q, wait)
-	if err := s.checkMessage(&m); err != nil {
+	if err := s.checkMessage(ctx, &m); err != nil {
 		return out, err
 	}
 	match, err := replyMatch(cmp.Or(q.Match, "correlation"), m)

@@ -40,7 +40,7 @@ type Quotas struct {
 	Sessions      int        `yaml:"sessions,always" doc:"Sessions, connected or offline (default: 10000)."`
 	Users         int        `yaml:"users,always" doc:"Stored users (default: 10000)."`
 	RetainedBytes units.Size `yaml:"retained_bytes,always" doc:"Size of the retained messages (default: 64MiB)."`
-	QueueBytes    units.Size `yaml:"queue_bytes,always" doc:"Size of the queued messages (default: 256MiB)."`
+	QueueBytes    units.Size `yaml:"queue_bytes,always" doc:"Size of the queued messages (default: no limit)."`
 	MessageRate   int        `yaml:"message_rate,always" doc:"Published messages per second on each node (default: 0)."`
 	ByteRate      units.Size `yaml:"byte_rate,always" doc:"Published bytes per second on each node (default: 0)."`
 }
@@ -102,7 +102,7 @@ func Kind(s *Service) *resource.Kind[Definition] {
 	return &resource.Kind[Definition]{
 		Section: manifest.Section[Definition]{
 			Kind: fsm.KindTenant, Key: "tenants", Help: "Tenants by name, each with its own ACL rules and users.", OmitEmpty: true,
-			Default:   Definition{Quotas: Quotas{Connections: 1000, Sessions: 10_000, Users: 10_000, RetainedBytes: 64 << 20, QueueBytes: 256 << 20}},
+			Default:   Definition{Quotas: Quotas{Connections: 1000, Sessions: 10_000, Users: 10_000, RetainedBytes: 64 << 20}},
 			CheckName: tenancy.CheckName, Validate: validate, AfterRead: flatten, BeforeWrite: nest,
 			ExportValue: access.ACLKind.ExportValue, AdjustSchema: adjustSchema,
 		},
@@ -206,7 +206,7 @@ func checkTenants(_ context.Context, p *resource.Plan) {
 	var retained, queued uint64
 	for _, t := range all.List() {
 		retained += uint64(cmp.Or(t.Quotas.GetRetainedBytes(), int64(maxSizeQuota)))
-		queued += uint64(cmp.Or(t.Quotas.GetQueueBytes(), int64(maxSizeQuota)))
+		queued += uint64(t.Quotas.GetQueueBytes())
 	}
 	limits := p.Store.Limits()
 	if limits.RetainedBytes != 0 && retained > limits.RetainedBytes {

@@ -174,8 +174,8 @@ export const remedies = {
   topic_levels: { pages: ['user'], cause: '主题层级过多', zh: '使用更短的主题，或提高 limits.topic_levels' },
   queue_full: {
     pages: ['queue', 'queueLimits'], cause: '队列已满，最早的消息被丢弃',
-    en: 'find out why the client is offline or slow; if it is expected to be offline this long, raise queue.max_messages or queue.max_bytes',
-    zh: '查明客户端离线或缓慢的原因；如果离线这么久属于正常情况，请提高 queue.max_messages 或 queue.max_bytes',
+    en: 'find out why the client is offline or slow; if it is expected to be offline this long, raise the limit that was reached',
+    zh: '查明客户端离线或缓慢的原因；如果离线这么久属于正常情况，请提高所达到的上限',
   },
   share_ended: { pages: ['pools'], cause: '共享订阅组的消息随订阅或会话一起被删除', zh: '为成员使用持久会话，重启时不要取消订阅；最后一个成员离开后，积压即被删除' },
   share_failed: {
@@ -196,8 +196,17 @@ export const remedies = {
   },
   queues_full: {
     pages: ['queues', 'totalLimits'], cause: '已达到集群的队列总上限，最早的消息被丢弃',
-    en: 'end the sessions that are no longer used, or raise queue.total_messages and queue.total_bytes',
-    zh: '结束不再使用的会话，或提高 queue.total_messages 和 queue.total_bytes',
+    en: 'end the sessions that are no longer used, enlarge the volumes, or raise queue.total_messages and queue.total_bytes if they are set',
+    zh: '结束不再使用的会话、扩大存储卷，或提高已设置的 queue.total_messages 和 queue.total_bytes',
+  },
+  queue_abandoned: {
+    pages: ['queues'], cause: '队列空间不足，已删除用户的排队消息被丢弃',
+    en: 'end the session',
+    zh: '请结束该会话',
+  },
+  queue_refusing: {
+    pages: ['alarms', 'pools', 'totalLimits'], cause: '连接器或共享订阅组的队列已满，消息发布被拒绝',
+    zh: '修复连接器的目标或启动组内成员，并重试或清除被拒绝的消息；或提高 queue.total_bytes 或租户的配额。发布会自动恢复',
   },
   buffer_full: {
     pages: ['device'], cause: '消费过慢，消息被丢弃',

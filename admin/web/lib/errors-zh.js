@@ -367,7 +367,8 @@ export const chinese = {
   park_histories_reach_tenant: '园区的消息历史会记录租户 {tenant} 的消息：{names}',
   users_have_tenant_prefix: '以“{prefix}”开头的名称属于租户 {tenant}。请迁移或重命名这些用户：{names}',
   retained_quotas_too_large: '各租户的 retained_bytes 之和超过了设置 retained.max_bytes；达到该设置时，所有人的新主题都会被拒绝',
-  queue_quotas_too_large: '各租户的 queue_bytes 之和超过了设置 queue.total_bytes；达到该设置时，占用最多的租户会丢失消息',
+  queue_quotas_too_large: '各租户的 queue_bytes 之和超过了设置 queue.total_bytes；达到该设置时，会话积压最多的租户会丢失消息',
+  queue_refusing: '该消息将进入已满的队列 {queue}：请等该连接器或共享订阅组投递一部分积压消息后再发布',
   apply_step_too_large: '必须同时生效的 {count} 项更改超过了 {limit} MiB。请在一次应用中修改角色、* 和 anonymous 的规则，在另一次中修改用户',
   zone_unknown: '未知的时区“{zone}”。请使用 Asia/Shanghai、UTC 这样的名称，或 +08:00 这样的偏移量',
 };

@@ -22,7 +22,7 @@ const amount = value => [...value.matchAll(/([\d.]+)\s*(\p{L}*)/gu)]
 const lower = (from, to) => amount(to) < amount(from);
 
 const oldestQueued = t('Queues over the new limit lose their oldest messages immediately, until they are slightly below it.');
-const largestQueues = t('If more than this is queued, the largest queues lose their oldest messages immediately.');
+const largestQueues = t('If more than this is queued, the largest sessions lose their oldest messages immediately, and full connectors and worker pools refuse new ones.');
 
 /** @type {Record<string, {deletes: (from: string, to: string) => boolean, words: string} | undefined>} */
 const losses = {

@@ -361,7 +361,7 @@ export const { t, tn, tx } = catalogue({
   'Lines that begin with # are comments, and are not saved.': '以 # 开头的行是注释，不会被保存。',
   'Excel changes names such as {name} when it opens passwords.csv. Import the file with Data > From Text/CSV instead, and choose text for both columns.': '用 Excel 直接打开 passwords.csv 会改变 {name} 这样的名称。请改用“数据 > 从文本/CSV”导入，并将两列都设为文本。',
   'Queues over the new limit lose their oldest messages immediately, until they are slightly below it.': '超出新上限的队列会立即丢弃最早的消息，直到略低于上限。',
-  'If more than this is queued, the largest queues lose their oldest messages immediately.': '如果排队总量超过此值，积压最多的队列会立即丢弃最早的消息。',
+  'If more than this is queued, the largest sessions lose their oldest messages immediately, and full connectors and worker pools refuse new ones.': '如果排队总量超过此值，积压最多的会话会立即丢弃最早的消息，已满的连接器和工作池会拒绝新消息。',
   'Outages then count towards expiry, which can delete sessions and messages, also for an outage in the past.': '停机时间（包括过去的停机）将计入过期时间，会话和消息可能因此被删除。',
   'Device records beyond the new limit are deleted.': '超出新上限的设备记录将被删除。',
   'Older device events are deleted, and so are the older records of devices that connected only once.': '更早的设备事件，以及只连接过一次的设备的更早记录，都将被删除。',

@@ -12,7 +12,7 @@ const fields = [
   { key: 'sessions', label: t('Sessions'), unit: 1, initial: 10000 },
   { key: 'users', label: t('Users'), unit: 1, initial: 10000 },
   { key: 'retained_bytes', label: t('Retained messages in MiB'), unit: 1 << 20, initial: 64 },
-  { key: 'queue_bytes', label: t('Queued messages in MiB'), unit: 1 << 20, initial: 256 },
+  { key: 'queue_bytes', label: t('Queued messages in MiB'), unit: 1 << 20, initial: 0 },
   { key: 'message_rate', label: t('Messages per second on each node'), unit: 1, initial: 0 },
   { key: 'byte_rate', label: t('KiB per second on each node'), unit: 1 << 10, initial: 0 },
 ];

@@ -105,7 +105,14 @@ func printConnector(r *cli.Remote, s *connector.State) {
 	} else if s.RateLimit != "" {
 		line("rate", "at most %s", s.RateLimit)
 	}
-	line("limit", "%d messages, %s", s.MaxMessages, cli.SizeText(s.MaxBytes))
+	switch {
+	case s.MaxMessages > 0 && s.MaxBytes > 0:
+		line("limit", "%d messages, %s", s.MaxMessages, cli.SizeText(s.MaxBytes))
+	case s.MaxMessages > 0:
+		line("limit", "%d messages", s.MaxMessages)
+	case s.MaxBytes > 0:
+		line("limit", "%s", cli.SizeText(s.MaxBytes))
+	}
 	if c := s.Counts; c != nil {
 		line("messages", "%d delivered, %d waiting, %d rejected, %d expired, %d dropped since %s",
 			c.Delivered, c.Waiting, c.Rejected, c.Expired, c.Dropped, r.TimeText(c.Since))

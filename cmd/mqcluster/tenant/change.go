@@ -29,7 +29,7 @@ A lower quota disconnects nobody, but needs confirmation if it drops queued mess
 	f.Var(quotaFlag{&q.Quotas.Sessions, "int"}, "sessions", "sessions, connected or offline (default: 10000)")
 	f.Var(quotaFlag{&q.Quotas.Users, "int"}, "users", "stored users (default: 10000)")
 	f.Var(quotaFlag{&q.Quotas.RetainedBytes, "size"}, "retained-bytes", "size of the retained messages (default: 64MiB)")
-	f.Var(quotaFlag{&q.Quotas.QueueBytes, "size"}, "queue-bytes", "size of the queued messages (default: 256MiB)")
+	f.Var(quotaFlag{&q.Quotas.QueueBytes, "size"}, "queue-bytes", "size of the queued messages (default: no limit)")
 	f.Var(quotaFlag{&q.Quotas.MessageRate, "int"}, "message-rate", "published messages per second on each node (default: no limit)")
 	f.Var(quotaFlag{&q.Quotas.ByteRate, "size"}, "byte-rate", "published bytes per second on each node (default: no limit)")
 	f.BoolVar(&q.Force, "yes", false, "do not ask for confirmation")

@@ -108,8 +108,8 @@ func TestConnectorQueueCommandsKeepToTheLimit(t *testing.T) {
 	})
 }
 
-// TestConnectorQueueSparesOtherSessions: at the cluster's limit a connector whose target is down loses its own
-// messages, and not the commands that wait for a valve.
+// TestConnectorQueueSparesOtherSessions: at the cluster's limit a connector whose target is down drops the QoS 0
+// messages that it has no room for, and the commands that wait for a valve stay.
 func TestConnectorQueueSparesOtherSessions(t *testing.T) {
 	inprocess.Test(t, func(t *testing.T) {
 		c := harness.NewCluster(t, harness.Options{Nodes: 1})
@@ -122,6 +122,9 @@ func TestConnectorQueueSparesOtherSessions(t *testing.T) {
 		p.PubMany(0, 5, harness.QueueNumbers("cmd/valve"))
 		valve.Close()
 		for i := range 3000 {
+			if i == 1900 {
+				awaitRefusing(n, 1)
+			}
 			p.Pub("plant/a", 0, false, strconv.Itoa(i))
 		}
 		c.AwaitQueueCounts("h", "3000, of which 2000 wait at most", func(q harness.QueueCounts) bool { return q.Sum() == 3000 && q.Waiting <= 2000 && q.Waiting > 1800 })

@@ -1,0 +1,198 @@
+package fsm
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+)
+
+// This file decides who loses messages at a limit on many queues together: the cluster's, or a tenant's (ADR 29).
+
+// sessionsPerPlanPause paces the measuring of backlogs: after this many sessions or sampled messages, one Plan is
+// skipped. So the cost per second does not grow with the fleet.
+const sessionsPerPlanPause = 2000
+
+// ownerBacklog is what a tenant, or the park, has queued.
+type ownerBacklog struct {
+	sessions     []*sess // those with a backlog that may be trimmed
+	protected    []protectedBacklog
+	protectedSum [2]uint64
+}
+
+// findBacklogs returns the backlogs by tenant, with those of the park under "", and plans which queues are full. It
+// returns nil if no limit can have been reached, or if they were measured recently.
+func (p *trimPlanner) findBacklogs() (map[string]*ownerBacklog, error) {
+	t, v := p.t, p.v.visible
+	limits, totals := protectedLimits(p.limits, v.tenants.List()), [2]uint64{p.limits.TotalMessages, p.limits.TotalBytes}
+	isNear, hasGrown := v.tenants.Any() || len(v.fullQueues) > 0, false
+	for unit, stored := range p.stored {
+		isNear = isNear || stored >= limits[""][unit]
+		hasGrown = hasGrown || stored > t.storedThen[unit]+totals[unit]/64
+	}
+	if t.pause = max(t.pause-1, -1); !isNear || !hasGrown && (t.pause >= 0 || t.measuredAt == p.v.pos) {
+		return nil, nil
+	}
+	t.store.mu.Lock()
+	sessions := p.st.backloggedSessions(t.pauseLock)
+	t.store.mu.Unlock()
+	p.examined += len(sessions)
+	owners := map[string]*ownerBacklog{}
+	for name := range limits {
+		owners[name] = new(ownerBacklog)
+	}
+	for s := range sessions {
+		name := tenantOfSession(v.tenants, s)
+		if owners[name] == nil {
+			owners[name] = new(ownerBacklog)
+		}
+		owners[name].add(v, s)
+	}
+	return owners, p.planFullQueues(owners, limits)
+}
+
+// add lists the backlogs of s. A member of a share group can have both kinds.
+func (o *ownerBacklog) add(v *visibleState, s *sess) {
+	hasOwn := false
+	for _, n := range s.subList() {
+		if !s.hasBacklogOn(n) {
+			continue
+		}
+		if queue := v.protectedQueueOf(s, n); queue != "" {
+			o.protected = append(o.protected, protectedBacklog{queue: queue, s: s, sub: n})
+		} else {
+			hasOwn = true
+		}
+	}
+	// Below LevelV070, the trim would also drop the jobs that a member holds.
+	if hasOwn && (v.reached >= LevelV070 || !slices.ContainsFunc(s.subList(), (*sub).isShared)) {
+		o.sessions = append(o.sessions, s)
+	}
+}
+
+// sharedLimit is a limit that queues exceed together.
+type sharedLimit struct {
+	limit, used uint64
+	unit        int // 0 for messages, 1 for bytes
+	reason      uint32
+}
+
+// planExcess plans the next trims that bring the owners' queues below a limit. Sessions that nobody can resume go first.
+// Then the owner whose sessions hold the most loses the oldest messages of its largest ones, until another holds more.
+func (p *trimPlanner) planExcess(owners map[string]*ownerBacklog, l sharedLimit) ([]*logpb.Trim, error) {
+	var protected []protectedBacklog
+	for _, o := range owners {
+		protected = append(protected, o.protected...)
+	}
+	index, held, err := p.indexProtected(protected, l.unit)
+	if err != nil {
+		return nil, err
+	}
+	target := trimTarget(l.limit)
+	all, err := p.measureOwners(owners, index, l.used-min(l.used, held))
+	if err != nil || all.size+held <= target {
+		return nil, err
+	}
+	var first []*logpb.Trim
+	// The second step cannot wait for the next Plan, because abandoned sessions may keep getting messages.
+	if abandoned := p.takeAbandoned(owners); len(abandoned) > 0 {
+		gone, err := p.measureBacklogs(abandoned, l.unit, index)
+		if err != nil {
+			return nil, err
+		}
+		if first, err = p.planAbandoned(abandoned, l.reason); err != nil {
+			return nil, err
+		}
+		if all, err = p.measureOwners(owners, index, all.size-min(all.size, gone.size)); err != nil {
+			return nil, err
+		}
+	}
+	keep := max(target-min(target, held), sessionReserve(l.limit))
+	if all.size <= keep+keep/64 {
+		return first, nil
+	}
+	// Cutting at least an eighth lets equally large owners take turns.
+	turn := max(all.largest.size-all.second, (all.largest.size+7)/8)
+	trims, err := p.planLargest(all.largest, min(all.size-keep, turn), l)
+	return append(first, trims...), err
+}
+
+// ownerSizes is what the sessions of some owners hold, and no protected queue does.
+type ownerSizes struct {
+	size    uint64
+	largest sessionBacklogs // of the owner with the most
+	second  uint64          // the size of the next one
+}
+
+// measureOwners measures the owners' sessions, which are known to hold at most a given size. The result is empty if it
+// must wait for better estimates.
+func (p *trimPlanner) measureOwners(owners map[string]*ownerBacklog, index *protectedIndex, most uint64) (all ownerSizes, _ error) {
+	isComplete := true
+	for _, name := range sortedKeys(owners) {
+		b, err := p.measureBacklogs(owners[name].sessions, index.unit, index)
+		if err != nil || b.isUnsure && len(owners) == 1 { // Otherwise one tenant could keep all from being trimmed.
+			p.isUnsettled = true
+			return ownerSizes{}, err
+		}
+		isComplete = isComplete && b.isComplete
+		if all.size, all.second = all.size+b.size, max(all.second, min(b.size, all.largest.size)); b.size > all.largest.size {
+			all.largest = b
+		}
+	}
+	// If all were measured and hold less, the rest is acknowledged and about to be collected.
+	if !isComplete || all.size > most {
+		all.size = most
+	}
+	return all, nil
+}
+
+// takeAbandoned removes from owners the sessions that nobody can resume, and returns them. Such a session is offline, its
+// user was removed, and no node admits users that the cluster does not store. A disabled or banned user may come back,
+// and an import or a migration may have yet to create one.
+func (p *trimPlanner) takeAbandoned(owners map[string]*ownerBacklog) []*sess {
+	if p.t.OnlyStoredUsers == nil || p.v.visible.connectors[MoveConnector] != nil {
+		return nil
+	}
+	found := map[*sess]bool{}
+	p.t.store.mu.Lock()
+	for _, o := range owners {
+		for _, s := range o.sessions {
+			if r := s.rec; r.Owner == "" && r.User != "" && r.Epoch != 0 && p.st.objects.users[r.User] == nil {
+				found[s] = true
+			}
+			p.t.pauseLock(1)
+		}
+	}
+	p.t.store.mu.Unlock()
+	if len(found) == 0 || !p.t.OnlyStoredUsers() {
+		return nil
+	}
+	for _, o := range owners {
+		o.sessions = slices.DeleteFunc(o.sessions, func(s *sess) bool { return found[s] })
+	}
+	return slices.Collect(maps.Keys(found))
+}
+
+// planAbandoned plans to empty the queues of sessions. The next Plan continues if they are many.
+func (p *trimPlanner) planAbandoned(sessions []*sess, reason uint32) (out []*logpb.Trim, _ error) {
+	for _, s := range sessions[:min(len(sessions), maxPlanSessions)] {
+		q := sessionBacklog{s: s, subs: s.subsForTrim()}
+		if _, err := p.measureSession(&q, 0, nil, map[*filter]uint64{}); err != nil {
+			return nil, err
+		}
+		p.t.dropped[s.client], p.t.abandoned[s.client] = q.size, true
+		cut := &logpb.SessionTrim{Client: s.client, Incarnation: s.incarnation, To: uint64(p.v.pos)}
+		out = appendTrim(out, cut, reason, q.size)
+	}
+	return out, nil
+}
+
+// appendTrim adds the trim of a session to the last command of out, or to a new one if that is full.
+func appendTrim(out []*logpb.Trim, cut *logpb.SessionTrim, reason uint32, dropped uint64) []*logpb.Trim {
+	if len(out) == 0 || len(out[len(out)-1].Sessions) == maxTrimSessions {
+		out = append(out, &logpb.Trim{Reason: reason})
+	}
+	last := out[len(out)-1]
+	last.Sessions, last.Dropped = append(last.Sessions, cut), last.Dropped+dropped
+	return out
+}

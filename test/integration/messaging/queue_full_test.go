@@ -1,0 +1,80 @@
+//go:build linux
+
+package messaging
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/mqcluster/mqcluster/test/harness"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+)
+
+func awaitRefusing(n *harness.Node, queues float64) {
+	harness.Await(n.T, harness.Patience, func() bool { return n.Metric("mqcluster_queue_refusing") == queues },
+		func() string { return fmt.Sprintf("%s does not refuse publishes for %v queues", n.ID, queues) })
+}
+
+// TestFullShareGroupRefusesItsPublishers: when the space runs out, a removed user's queue goes first. A share group then
+// refuses further jobs, also under a new leader, and loses none. Other topics go on.
+func TestFullShareGroupRefusesItsPublishers(t *testing.T) {
+	inprocess.Test(t, func(t *testing.T) {
+		c := harness.NewCluster(t, harness.Options{})
+		leader, n := c.Leader(), c.Followers()[0]
+		harness.Says(t, n.CLI("setting", "get", "queue.max_messages"), "0")
+		n.CLI("setting", "set", "queue.total_messages", "200")
+		c.AddUser("old", "pw-old")
+		n.CLI("acl", "set", "user:old", "allow subscribe news")
+		old := n.As("old").Must(t, harness.Persistent("tablet", 3600))
+		old.Sub(rawmqtt.Sub("news", 1))
+		old.Disconnect(0)
+		n.CLI("user", "rm", "old")
+		worker := n.Connect(harness.Persistent("worker", 3600))
+		worker.Sub(rawmqtt.Sub("$share/g/jobs", 1))
+		worker.Disconnect(0)
+
+		p := n.Connect(harness.Clean("publisher"))
+		publish := func(topic string, qos byte) byte {
+			ack, err := p.PublishAcked(rawmqtt.Publish{Topic: topic, QoS: qos, ID: p.Next(), Payload: []byte("x")})
+			setup.Must(t, err)
+			return ack.Reason
+		}
+		for range 20 {
+			publish("news", 1)
+		}
+		const jobs = 188
+		for range jobs {
+			if reason := publish("jobs", 1); reason != 0 {
+				t.Fatalf("a job is refused with %#x although there is room", reason)
+			}
+		}
+		awaitRefusing(n, 1)
+		harness.Await(t, harness.Patience, func() bool { return leader.Metric(`mqcluster_queue_dropped_total{reason="abandoned"}`) == 20 },
+			func() string { return "the removed user's queue is not dropped" })
+		harness.Says(t, n.CLI("problems"), "queue of a removed user")
+
+		leader.Kill()
+		c.Leader()
+		p = n.Connect(harness.Clean("publisher"))
+		for topic, want := range map[string]bool{"jobs": true, "$delayed/5/jobs": true, "other": false} {
+			if reason := publish(topic, 1); (reason == 0x97) != want {
+				t.Errorf("a publish to %s gets %#x", topic, reason)
+			}
+		}
+		harness.Says(t, n.CLI("problems"), "connector or share group is full", "$share/g/jobs")
+		n.RefusesCLI([]string{"pub", "jobs", "x", "--qos", "1"}, "full queue $share/g/jobs")
+		v3 := harness.Clean("v3")
+		v3.Version = 4
+		if _, err := n.Connect(v3).PublishAcked(rawmqtt.Publish{Topic: "jobs", QoS: 1, ID: 1}); err == nil {
+			t.Error("an MQTT 3 client gets an acknowledgement")
+		}
+
+		n.Connect(harness.Persistent("worker", 3600)).Messages(jobs, harness.Patience)
+		awaitRefusing(n, 0)
+		if reason := publish("jobs", 1); reason != 0 {
+			t.Errorf("a job is still refused with %#x", reason)
+		}
+	})
+}
