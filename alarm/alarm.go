@@ -37,6 +37,7 @@ type Inputs struct {
 	Options      *logpb.AlarmOptions
 	Histories    *fsm.Catalogue // may be nil
 	Audit        fsm.AuditReach
+	FullQueues   fsm.FullQueues
 	Tenants      []api.Tenant
 	ShareRefused map[string]int // the number of refused messages of each share group that has some
 	// ClusterClock is the wall time by which the cluster goes, measured like NodeStatus.Clock.
@@ -154,6 +155,7 @@ func Evaluate(o *api.Overview, f Inputs) []api.Alarm {
 	checkTenantQuotas(addAbout, f.Tenants)
 	checkTenantFloods(addAbout, f.Tenants)
 	checkShareGroups(addAbout, f.ShareRefused)
+	checkRefusingQueues(add, f.FullQueues)
 	checkVotersAndVersions(add, o, health)
 	checkZones(add, o)
 	checkEndpoint(add, o, f.NoStandbyFor)

@@ -21,6 +21,7 @@ var causes = map[string][]string{
 	"not_ready":          {diskFull, "listener_closed"},
 	"lagging":            {"disk_slow", "link_broken"},
 	"refusing_publishes": {diskFull, "disk_low"},
+	queueRefusing:        {shareStalled, "connector_waiting", "connector_paused"},
 	endpointNoStandby:    {nodeDown},
 	"zone_critical":      {nodeDown, "link_broken", "lagging"},
 	frequentElections:    {"disk_slow", "link_broken", "memory_short"},

@@ -32,6 +32,8 @@ var chinese = map[string]string{
 	"run nodes in two zones besides that of the witness": "请在见证节点所在区域之外的两个区域运行节点",
 	"Publishers on %s keep waiting more than a second for acknowledgements: check the disk, the CPU and the network of %s, and whether a client publishes far more than usual (mqcluster top).": "" +
 		"%s 上的发布者持续等待一秒以上才收到确认：请检查 %s 的磁盘、CPU 和网络，以及是否有客户端的发布量远超平时（mqcluster top）。",
+	"Publishes are refused, because there is no more room for the queue of %s: repair the connector's target or start the group's workers, and retry or clear their rejected messages. To gain time, enlarge the volumes, or raise queue.total_bytes or the tenant's quota.": "" +
+		"%s 的队列已没有空间，消息发布被拒绝：请修复连接器的目标或启动组内成员，并重试或清除被拒绝的消息。如需争取时间，请扩大存储卷，或提高 queue.total_bytes 或租户的配额。",
 	"There were %d elections in 15 minutes, and each delays all messages: check the disks and the CPU of the voters, and for packet loss between them.": "" +
 		"15 分钟内进行了 %d 次选举，每次都会延迟所有消息：请检查投票节点的磁盘和 CPU，以及它们之间是否丢包。",
 	"Only %d of about %d clients are connected, and the others have lost their connections and stay away: check the load balancer, the firewall, DNS and the devices' network (mqcluster doctor --connect ADDRESS).": "" +

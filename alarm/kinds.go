@@ -120,6 +120,8 @@ var kinds = map[string]kindInfo{
 	auditLost:       {title: "Audit records are not reaching syslog", titleZH: "审计记录未送达 syslog", depends: onAnyNode},
 	"source_down":   {title: "Authentication backend {about} is down", titleZH: "认证后端 {about} 不可用", depends: onAnyNode},
 
+	queueRefusing: {title: "A full queue refuses publishes", titleZH: "队列已满，消息发布被拒绝"},
+
 	consumerGone: {title: "A consumer is gone", titleZH: "订阅者已断开"},
 	shareStalled: {title: "Worker pool {about} is stalled", titleZH: "工作池 {about} 停滞"},
 	shareFailing: {title: "Workers keep failing", titleZH: "工作进程反复失败", depends: onAnyNode},
