@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/inprocess"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
@@ -64,7 +65,9 @@ func TestFullShareGroupRefusesItsPublishers(t *testing.T) {
 			}
 		}
 		harness.Says(t, n.CLI("problems"), "connector or share group is full", "$share/g/jobs")
-		n.RefusesCLI([]string{"pub", "jobs", "x", "--qos", "1"}, "full queue $share/g/jobs")
+		harness.AwaitAlarm(t, n, "no more room for the queue of")
+		_, err := n.AdminOf("").Publish(inprocess.Context(t), api.Message{Topic: "jobs", QoS: 1})
+		harness.Says(t, fmt.Sprint(err), "full queue $share/g/jobs")
 		v3 := harness.Clean("v3")
 		v3.Version = 4
 		if _, err := n.Connect(v3).PublishAcked(rawmqtt.Publish{Topic: "jobs", QoS: 1, ID: 1}); err == nil {
