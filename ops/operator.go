@@ -131,6 +131,7 @@ type State interface {
 	AlarmOptions() *logpb.AlarmOptions
 	Alarms() fsm.Alarms
 	AuditReach() fsm.AuditReach
+	FullQueues() fsm.FullQueues
 	Catalogue() *fsm.Catalogue
 	EachDevice(yield func(fsm.Device) bool) error
 	EachSession(yield func(fsm.SessionBrief) bool)
