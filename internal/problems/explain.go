@@ -252,7 +252,7 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 		return KindPermission, "too many topic levels", "use shorter topics, or raise limits.topic_levels"
 
 	case QueueFull:
-		return KindQueue, "queue full, oldest messages dropped", "find out why the client is offline or slow; if it is expected to be offline this long, raise the limit that was reached with mqcluster setting set"
+		return KindQueue, "queue full, oldest messages dropped", "find out why the client is offline or slow; if it is expected to be offline this long, enlarge the volumes, or raise queue.max_messages or queue.max_bytes with mqcluster setting set if they are set"
 	case ShareFull:
 		return KindQueue, "backlog of a share group full, oldest messages dropped", "find slow or offline members with " +
 			"mqcluster share show, and add workers; or raise queue.max_messages or queue.max_bytes with mqcluster setting set"

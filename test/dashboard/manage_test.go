@@ -224,8 +224,9 @@ func manageTokens(c *cluster, b *browser) {
 
 func manageSettings(c *cluster, b *browser) {
 	const key = "queue.total_messages"
+	c.cli(c.nodes[0], "setting", "set", key, "50000000")
 	b.goTo("admin/settings?q=" + key)
-	b.manageColumn("Value", "50000000")
+	b.manageColumn("Value", "50000000 modified")
 	b.manageOpen("Edit " + key)
 	b.submit(map[string]string{"value": "many"})
 	b.see("dialog .fail", "is not a valid message count")
@@ -237,10 +238,13 @@ func manageSettings(c *cluster, b *browser) {
 	b.submit(map[string]string{"value": "70000000"})
 	b.manageColumn("Value", "70000000 modified")
 	c.manageShows("70000000", "setting", "list")
+	b.manageOpen("Edit " + key)
+	b.submit(map[string]string{"value": "50000000"})
+	b.see("dialog .effect", "the largest sessions lose their oldest messages")
+	b.click("Cancel")
 	b.manageOpen("Reset " + key)
-	b.see("dialog .banner", "the largest queues lose their oldest messages")
 	b.submit(nil)
-	b.manageColumn("Value", "50000000")
+	b.manageColumn("Value", "0")
 
 	// The change is not confirmed, because other tests have queues too.
 	c.topicsOffline("mg-backlog", "mg/backlog")
@@ -257,13 +261,13 @@ func manageSettings(c *cluster, b *browser) {
 	b.submit(map[string]string{"value": "1h30m"})
 	b.see("dialog .effect", "older than this are deleted")
 	b.click("Cancel")
-	b.manageColumn("Value", "0", "1000000", "1GiB")
+	b.manageColumn("Value", "0", "0", "0")
 	c.api(c.token("admin")).want(200, c.nodes[0], "DELETE", "sessions/mg-backlog", "")
 
 	b.goTo("admin/settings?q=per session")
 	b.manageColumn("Setting", "Messages queued per session\nqueue.max_messages", "Bytes queued per session\nqueue.max_bytes")
 	b.see("main h2", "Queues and retained messages")
-	if rows := manageCSV(b.t, b.download(func() { b.click("Export CSV") })); len(rows) != 3 || rows[2][0] != "queue.max_bytes" || rows[2][1] != "1GiB" {
+	if rows := manageCSV(b.t, b.download(func() { b.click("Export CSV") })); len(rows) != 3 || rows[2][0] != "queue.max_bytes" || rows[2][1] != "0" {
 		b.t.Errorf("the export is %q", rows)
 	}
 

@@ -174,8 +174,8 @@ export const remedies = {
   topic_levels: { pages: ['user'], cause: '主题层级过多', zh: '使用更短的主题，或提高 limits.topic_levels' },
   queue_full: {
     pages: ['queue', 'queueLimits'], cause: '队列已满，最早的消息被丢弃',
-    en: 'find out why the client is offline or slow; if it is expected to be offline this long, raise the limit that was reached',
-    zh: '查明客户端离线或缓慢的原因；如果离线这么久属于正常情况，请提高所达到的上限',
+    en: 'find out why the client is offline or slow; if it is expected to be offline this long, enlarge the volumes, or raise queue.max_messages or queue.max_bytes if they are set',
+    zh: '查明客户端离线或缓慢的原因；如果离线这么久属于正常情况，请扩大存储卷，或提高已设置的 queue.max_messages 或 queue.max_bytes',
   },
   share_ended: { pages: ['pools'], cause: '共享订阅组的消息随订阅或会话一起被删除', zh: '为成员使用持久会话，重启时不要取消订阅；最后一个成员离开后，积压即被删除' },
   share_failed: {
