@@ -78,6 +78,7 @@ type client struct {
 	expiry       uint32        // session expiry interval in force
 	bridge       bool          // CONNECT identified the client as a bridge
 	limiter      connLimiter
+	doubt        *doubtfulLogin // nil unless the client may have left before CONNACK
 
 	tenant     *tenantClient               // nil for a client of the park
 	inProcess  *InProcessClient            // nil unless the client is a connector

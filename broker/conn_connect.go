@@ -27,7 +27,7 @@ func (c *client) handleConnect() error {
 		c.recordConnectTimeout(err)
 		return err
 	}
-	received := time.Now()
+	start := loginStart{time.Now(), c.b.appliedIndex.Load()}
 	p, err := codec.Decode(frame, 0)
 	if err != nil {
 		return c.refuseConnect(codec.ConnectVersion(frame), err)
@@ -51,7 +51,7 @@ func (c *client) handleConnect() error {
 	if len(frame) <= maxWaitingConnect {
 		c.notifyAuthenticated()
 	}
-	turn, err := c.awaitTurn(received)
+	turn, err := c.awaitTurn(start)
 	if err != nil {
 		return c.refuseConnect(c.version, err)
 	}
@@ -63,6 +63,9 @@ func (c *client) handleConnect() error {
 	}
 	ack.SessionPresent = present(claimed) && c.version > 3 // 3.1 has no such flag
 	c.notifyAuthenticated()
+	if will != nil {
+		c.doubt = doubtLogin(c, start)
+	}
 	err = c.sendConnack(ack)
 	c.logConnect(c.version, claimed.Present)
 	if err != nil {

@@ -119,6 +119,7 @@ func (c *client) releaseAndDisconnect(s closeInfo) {
 	rel := &logpb.Release{Will: s.will, Grace: s.grace}
 	c.addSessionProgress(rel)
 	c.addDisconnectReason(rel, s)
+	markIfUnconfirmed(c, rel)
 	c.closeDeadline.Store(c.b.tick.Load() + int64(closeTimeout))
 	c.requestSweep()
 	c.cond.Broadcast()
@@ -230,6 +231,9 @@ func (c *client) endSession() {
 	if due {
 		c.addSessionProgress(rel)
 		c.addDisconnectReason(rel, end)
+	}
+	if due && !c.in.gotDisconnect {
+		markIfUnconfirmed(c, rel)
 	}
 	c.cond.Broadcast()
 	c.mu.Unlock()

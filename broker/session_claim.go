@@ -67,8 +67,8 @@ type claimTurn struct {
 	end func() // may be called more than once
 	// slow ends the turn unless the claim is submitted within maxClaimPreparation. A hung node, the old broker of
 	// a migration or one user's full quota would otherwise keep all other clients waiting.
-	slow     *time.Timer
-	received time.Time // when the client's CONNECT was read
+	slow  *time.Timer
+	start loginStart
 }
 
 const maxClaimPreparation = 100 * time.Millisecond
@@ -76,20 +76,20 @@ const maxClaimPreparation = 100 * time.Millisecond
 // awaitTurn waits until the cluster has capacity for the claim. It returns a refusal if the claim has become
 // pointless meanwhile, or harmful: a client that gave up may have connected again, and would be taken over by
 // its own earlier attempt.
-func (c *client) awaitTurn(received time.Time) (claimTurn, error) {
+func (c *client) awaitTurn(start loginStart) (claimTurn, error) {
 	end := func() {}
-	if asked, applied := time.Now(), c.b.appliedIndex.Load(); c.info.AwaitTurn != nil {
+	if asked := time.Now(); c.info.AwaitTurn != nil {
 		end = c.info.AwaitTurn(func() bool {
 			waited := time.Since(asked)
-			superseded := waited > staleClaimTimeout && c.b.deps.Log.Holder(c.id).Epoch.Index() > applied
+			superseded := start.isSupersededBy(c.b.deps.Log.Holder(c.id))
 			return superseded || waited > c.cfg.ConnectTimeout || c.hasHungUp(waited) || !c.b.isAvailable() || c.shouldStopReading()
 		})
 	}
 	switch {
-	case end != nil && c.isAbandonedTakeover(received):
+	case end != nil && c.isAbandonedTakeover(start):
 		end()
 	case end != nil:
-		return claimTurn{end, time.AfterFunc(maxClaimPreparation, end), received}, nil
+		return claimTurn{end, time.AfterFunc(maxClaimPreparation, end), start}, nil
 	case !c.b.isAvailable():
 		return claimTurn{}, c.refuseUnavailable("this node stopped serving while the client waited for its turn")
 	}
@@ -110,14 +110,23 @@ func (c *client) hasHungUp(waited time.Duration) bool {
 // isAbandonedTakeover reports whether the claim would end another connection for a client that has closed this one,
 // either after a slow login or having sent only its CONNECT. TCP can deliver a CONNECT that a full backlog dropped long
 // after the client has connected again. With TLS or WebSocket, which buffer input of their own, the handshake of such a
-// connection fails.
-func (c *client) isAbandonedTakeover(received time.Time) bool {
-	if c.b.deps.Log.Holder(c.id).Node == "" {
+// connection fails. A proxy can hide the close, so a slow login never ends a connection that is newer than its CONNECT.
+func (c *client) isAbandonedTakeover(start loginStart) bool {
+	holder := c.b.deps.Log.Holder(c.id)
+	if holder.Node == "" {
 		return false
+	}
+	if start.isSupersededBy(holder) {
+		return true
 	}
 	socket, _ := tcpStateOf(c.sock.conn)
 	sentOnlyConnect := underlyingConn(c.sock.conn) == c.sock.conn && c.in.r == c.in.w && !socket.unread
-	return socket.peerClosed && (sentOnlyConnect || time.Since(received) > staleClaimTimeout)
+	return socket.peerClosed && (sentOnlyConnect || time.Since(start.at) > staleClaimTimeout)
+}
+
+// isSupersededBy reports whether the client has probably given up this login, and is itself the holder of the session.
+func (s loginStart) isSupersededBy(holder fsm.Holder) bool {
+	return time.Since(s.at) > staleClaimTimeout && holder.Epoch.Index() > s.applied
 }
 
 // staleClaimTimeout is how long a claim may be in flight and still be retried after it lost to another
@@ -125,14 +134,15 @@ func (c *client) isAbandonedTakeover(received time.Time) bool {
 const staleClaimTimeout = 3 * time.Second
 
 // takeOverAndClaim ends the connection that owns the session, and then proposes the claim. If yet another
-// connection has acquired the session meanwhile, it repeats both steps. After takeoverTimeout the claim
-// becomes unconditional. A claim that was in flight for staleClaimTimeout is not repeated: its client has
-// probably given up and reconnected, and is itself the new owner.
+// connection has acquired the session meanwhile, it repeats both steps. From the third round on, the claim becomes
+// unconditional after takeoverTimeout. An earlier one must not, because it would end the client's next connection if it
+// were applied late. A claim that was in flight for staleClaimTimeout is not repeated: its client has probably given
+// up and reconnected, and is itself the new owner.
 func (c *client) takeOverAndClaim(cl *logpb.Claim, turn claimTurn) (r fsm.Result) {
 	var deadline time.Time
 	got := make(chan fsm.Result, 1)
 	for round := 0; ; round++ {
-		if c.isAbandonedTakeover(turn.received) {
+		if c.isAbandonedTakeover(turn.start) {
 			return fsm.Result{Err: fsm.ErrHeld}
 		}
 		// The second round gets a new deadline, because the first claim may have waited for an election, and
@@ -142,7 +152,7 @@ func (c *client) takeOverAndClaim(cl *logpb.Claim, turn claimTurn) (r fsm.Result
 		}
 		ctx, cancel := context.WithDeadline(c.b.ctx, deadline)
 		epoch, ended := c.endPreviousConn(ctx, cl)
-		if cl.Former, cl.Ended = &epoch, ended; ctx.Err() != nil {
+		if cl.Former, cl.Ended = &epoch, ended; round >= 2 && ctx.Err() != nil {
 			cl.Former = nil
 		}
 		cancel()

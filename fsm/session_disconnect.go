@@ -45,7 +45,12 @@ func (a *applier) applyRelease(c *logpb.Release, next *logpb.Claim, r *Result) {
 	a.forgetUnsent(s, c.Unsent)
 	a.devices.recordDisconnect(s, disconnectReasonOf(c), c)
 	a.recordFailures(s, c)
-	a.setOffline(s, disconnectOptions{fireWill: c.Will, grace: c.Grace, aliveUntil: c.Applied})
+	d := disconnectOptions{fireWill: c.Will, grace: c.Grace, aliveUntil: c.Applied}
+	if c.UnconfirmedSince != nil && a.reached >= LevelV070 {
+		reviseUnconfirmedWill(a, s, *c.UnconfirmedSince)
+		d.aliveUntil = a.index // If the will has a delay of its own, a later arrival cancels it too.
+	}
+	a.setOffline(s, d)
 }
 
 // disconnectOptions says what happens to the will and the session when a connection ends.

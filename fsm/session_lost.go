@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
 // A connection is lost if the incarnation of its node has ended. From levelV040 on, one entry records only a
@@ -92,6 +93,10 @@ func (a *applier) disconnectAfterNodeDown(s *sess) {
 	}
 	if a.arrivedAsNodeFailed(s) {
 		s.rec.NewClient = false
+	}
+	if claimed := session.Pos(s.rec.Epoch).Index(); claimed > aliveUntil && a.reached >= LevelV070 {
+		reviseUnconfirmedWill(a, s, aliveUntil) // The node may never have sent CONNACK.
+		aliveUntil = claimed
 	}
 	a.setOffline(s, disconnectOptions{fireWill: true, grace: a.graceAfterNodeLoss(s), aliveUntil: aliveUntil})
 }

@@ -33,6 +33,7 @@ type sess struct {
 	willKey     uint64        // its key in connectedWills, 0 for none
 	device      *logpb.Device // the client's device record, or nil if that is not known
 	asArrival   *willEntry    // its entry in state.arrivals, or nil
+	asLive      *willEntry    // its entry in state.liveWills, or nil
 	asDelayed   *willEntry    // its entry in state.delayedWills, or nil
 	// ledger is shared by the two sessions of a connector; nil for clients, and below levelQueues.
 	ledger *ledger

@@ -17,11 +17,11 @@ import (
 // get as many as did not return. A device can be back before the end of its last connection is known. So an arrival that
 // finds no delayed will is kept, and passes from one connection of the device to the next.
 
-// willEntry is an arrival or a delayed will in an index.
+// willEntry is an arrival, a delayed will or a connected client's will in an index.
 type willEntry struct {
 	will uint64 // see willHash
 	user string
-	at   uint64 // the position of an arrival, or the WillAfter of a will
+	at   uint64 // the position of an arrival, the WillAfter of a delayed will, or an epoch
 	sess *sess
 }
 
@@ -62,8 +62,15 @@ func (st *state) indexWill(s *sess) {
 	if s.asDelayed != nil {
 		st.delayedWills.Delete(s.asDelayed)
 	}
-	s.asArrival, s.asDelayed = nil, nil
+	if s.asLive != nil {
+		st.liveWills.Delete(s.asLive)
+	}
+	s.asArrival, s.asDelayed, s.asLive = nil, nil, nil
 	rec, key := s.rec, s.willKey
+	if key != 0 {
+		s.asLive = &willEntry{key, rec.User, rec.Epoch, s}
+		st.liveWills.ReplaceOrInsert(s.asLive)
+	}
 	if rec.Will == nil || !rec.NewClient && rec.WillAfter == 0 {
 		return
 	}

@@ -60,6 +60,8 @@ type state struct {
 	lost timers
 	// arrivals indexes the connections that may be the return of a client whose will is delayed, and delayedWills those wills.
 	arrivals, delayedWills *btree.BTreeG[*willEntry]
+	// liveWills indexes the wills of connected clients by epoch.
+	liveWills *btree.BTreeG[*willEntry]
 	// retainedDue is at or before the cluster time of the next expiry of a retained message; 0 for none.
 	retainedDue int64
 	// retainedTopics has every topic with a retained message, and others that differ between nodes. It is nil if
@@ -160,6 +162,7 @@ func newState(node string) *state {
 		pendingGroups: map[string]int64{},
 		arrivals:      newWillIndex(),
 		delayedWills:  newWillIndex(),
+		liveWills:     newWillIndex(),
 		sessions:      map[string]*sess{},
 		parkedWills:   map[parkedWillKey]*logpb.Former{},
 		filters:       map[string]*filter{},

@@ -150,7 +150,9 @@ func (o *orphanedSessions) release(context.Context) {
 			continue
 		}
 		o.n.log.Info("released a session that had no connection", "client", client)
-		release := &logpb.Release{Client: client, Epoch: uint64(epoch), Will: true, Reason: uint32(fsm.ReasonNodeUnavailable)}
+		release := &logpb.Release{
+			Client: client, Epoch: uint64(epoch), Will: true, Reason: uint32(fsm.ReasonNodeUnavailable), UnconfirmedSince: new(uint64(0)),
+		}
 		err := o.n.cluster.Propose(o.n.ctx, &logpb.Item{Kind: &logpb.Item_Release{Release: release}})
 		if err != nil && !errors.Is(err, fsm.ErrStale) {
 			o.n.log.Debug("failed to release a session; retrying", "client", client, "err", err)

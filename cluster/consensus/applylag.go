@@ -26,6 +26,14 @@ func (g *leaseGranter) checkLag(h *leaseHolder) {
 	h.lag = applyLag{target: fastest, checkedAt: h.renewedAt, behind: h.applied < h.lag.target}
 }
 
+// noteAlive advances aliveUntil for a node that renews its lease in time. While its apply is behind, the entries that it has
+// only stored do not count, because the clients of their claims are still waiting for CONNACK.
+func (h *leaseHolder) noteAlive(stored uint64) {
+	if h.aliveUntil = max(h.aliveUntil, h.applied); !h.lag.behind {
+		h.aliveUntil = max(h.aliveUntil, stored)
+	}
+}
+
 // isAnyBehind reports whether a node that is still renewing its lease applies too slowly for its load. The caller
 // holds mu.
 func (g *leaseGranter) isAnyBehind(now time.Duration) bool {

@@ -35,3 +35,12 @@ func TestSlowApplyIsReportedToAll(t *testing.T) {
 		eventually(t, "all nodes know that it has caught up", allReport(false))
 	})
 }
+
+func TestStoredEntriesOfALaggingNodeDoNotCountAsServed(t *testing.T) {
+	for behind, want := range map[bool]uint64{false: 20, true: 10} {
+		h := &leaseHolder{applied: 10, lag: applyLag{behind: behind}}
+		if h.noteAlive(20); h.aliveUntil != want {
+			t.Errorf("behind %v: alive until %d, want %d", behind, h.aliveUntil, want)
+		}
+	}
+}

@@ -149,7 +149,7 @@ func (g *leaseGranter) expireLeases(lead *leadership, now, sinceLastPoll time.Du
 			h.renewedAt += sinceLastPoll
 		}
 		if now-h.renewedAt <= g.c.cfg.renewInterval() {
-			h.aliveUntil = max(h.aliveUntil, h.applied, g.c.trans.storedIndex(serverID(node, h.store), lead.term))
+			h.noteAlive(g.c.trans.storedIndex(serverID(node, h.store), lead.term))
 		}
 		if now-h.renewedAt <= g.c.cfg.Lease+g.c.cfg.leaseMargin()+h.grace {
 			continue

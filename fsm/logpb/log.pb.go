@@ -2133,9 +2133,12 @@ type Release struct {
 	NewestJob uint64 `protobuf:"varint,15,opt,name=newest_job,json=newestJob,proto3" json:"newest_job,omitempty"`
 	// From level 22: the end of the connection is recorded already, but the client had sent a normal DISCONNECT meanwhile.
 	// Only client and epoch are set besides.
-	WithdrawWill  bool `protobuf:"varint,16,opt,name=withdraw_will,json=withdrawWill,proto3" json:"withdraw_will,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	WithdrawWill bool `protobuf:"varint,16,opt,name=withdraw_will,json=withdrawWill,proto3" json:"withdraw_will,omitempty"`
+	// From level 23: the client may have left before CONNACK. A connection that began after this log index may be its
+	// next attempt. Below that level the field is ignored, so it may always be set.
+	UnconfirmedSince *uint64 `protobuf:"varint,17,opt,name=unconfirmed_since,json=unconfirmedSince,proto3,oneof" json:"unconfirmed_since,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Release) Reset() {
@@ -2313,6 +2316,13 @@ func (x *Release) GetWithdrawWill() bool {
 		return x.WithdrawWill
 	}
 	return false
+}
+
+func (x *Release) GetUnconfirmedSince() uint64 {
+	if x != nil && x.UnconfirmedSince != nil {
+		return *x.UnconfirmedSince
+	}
+	return 0
 }
 
 type Inflight struct {
@@ -9373,7 +9383,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\aprofile\x18\x10 \x01(\fR\aprofile\x12\x1f\n" +
 	"\vowns_client\x18\x11 \x01(\bR\n" +
 	"ownsClientB\t\n" +
-	"\a_former\"\xdc\x05\n" +
+	"\a_former\"\xa4\x06\n" +
 	"\aRelease\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x12\n" +
@@ -9397,8 +9407,10 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x10next_clean_start\x18\x0e \x01(\bR\x0enextCleanStart\x12\x1d\n" +
 	"\n" +
 	"newest_job\x18\x0f \x01(\x04R\tnewestJob\x12#\n" +
-	"\rwithdraw_will\x18\x10 \x01(\bR\fwithdrawWillB\t\n" +
-	"\a_expiry\"M\n" +
+	"\rwithdraw_will\x18\x10 \x01(\bR\fwithdrawWill\x120\n" +
+	"\x11unconfirmed_since\x18\x11 \x01(\x04H\x01R\x10unconfirmedSince\x88\x01\x01B\t\n" +
+	"\a_expiryB\x14\n" +
+	"\x12_unconfirmed_since\"M\n" +
 	"\bInflight\x12\x10\n" +
 	"\x03pos\x18\x01 \x01(\x04R\x03pos\x12\x1b\n" +
 	"\tpacket_id\x18\x02 \x01(\rR\bpacketId\x12\x12\n" +
