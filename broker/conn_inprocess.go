@@ -166,6 +166,17 @@ func (d *InProcessClient) Expired(upTo session.Pos) []uint64 {
 	return d.c.expiredUpTo(upTo)
 }
 
+// MarkExpired counts a request as expired and not as delivered, because its deadline passed before the connector could
+// send it. The connector acknowledges it afterwards. id is 0 for QoS 0.
+func (d *InProcessClient) MarkExpired(id uint16) {
+	d.c.mu.Lock()
+	defer d.c.mu.Unlock()
+	d.c.countDroppedOut(dropExpired, 1)
+	if f, ok := d.c.out.inflight.get(id); ok && f.durable {
+		d.expired = append(d.expired, uint64(f.pos))
+	}
+}
+
 // expiredUpTo returns the unreported positions up to p of a connector's messages that expired unsent. It
 // returns nil for other clients. The caller holds mu.
 func (c *client) expiredUpTo(p session.Pos) []uint64 {
@@ -245,7 +256,7 @@ func (c *client) appendPublish(dst []byte, m *session.Message, pos session.Pos, 
 	} else {
 		var buf [128]byte
 		withOrigin := *m
-		withOrigin.Properties = append(codec.AppendOrigin(buf[:0], codec.Origin{Pos: pos, Stamp: m.Stamp, QoS: m.QoS, Publisher: m.Publisher}), m.Properties...)
+		withOrigin.Properties = append(codec.AppendOrigin(buf[:0], codec.Origin{Pos: pos, Stamp: m.Stamp, QoS: m.QoS, Publisher: m.Publisher, Deadline: m.Deadline}), m.Properties...)
 		dst = codec.AppendPublish(dst, c.version, &withOrigin, o)
 	}
 	if o.OmitPayload {

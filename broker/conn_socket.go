@@ -7,12 +7,15 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"github.com/mqcluster/mqcluster/internal/sockets"
 )
 
-// socket is a client's network connection. It needs no lock.
+// socket is a client's network connection. Its methods need no lock.
 type socket struct {
 	conn      net.Conn
 	closeOnce sync.Once
+	requests  *sockets.Withdrawer // nil until a request is written; under client.mu
 }
 
 // close closes the connection without sending queued output. It may block, as closing TLS can. Here and

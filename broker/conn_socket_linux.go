@@ -34,7 +34,6 @@ func tcpStateOf(conn net.Conn) (s tcpState, known bool) {
 	withSocket(conn, func(fd int) {
 		if info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
 			s = tcpState{acked: info.Bytes_acked, unsent: info.Notsent_bytes > 0, idle: time.Duration(info.Last_data_recv) * time.Millisecond}
-			s.unanswered = info.Retransmits > 0 || info.Probes > 0
 			s.peerClosed, known = info.State != unix.BPF_TCP_ESTABLISHED, true
 		}
 		if s.peerClosed {
@@ -45,16 +44,6 @@ func tcpStateOf(conn net.Conn) (s tcpState, known bool) {
 	return s, known
 }
 
-// bytesWrittenTo returns what tcpState.acked will be once the peer has acknowledged all that was written to conn.
-func bytesWrittenTo(conn net.Conn) (n uint64, known bool) {
-	var unacknowledged int
-	withSocket(conn, func(fd int) {
-		unacknowledged, _ = unix.IoctlGetInt(fd, unix.SIOCOUTQ) // on failure, TCP_INFO cannot be read either
-	})
-	s, known := tcpStateOf(conn) // In this order, an acknowledgement between the two calls is not missed.
-	return s.acked + uint64(unacknowledged), known
-}
-
 // isSendBufferEmpty reports whether the peer is known to have acknowledged all that was written to conn.
 func isSendBufferEmpty(conn net.Conn) (empty bool) {
 	withSocket(conn, func(fd int) {
@@ -62,14 +51,6 @@ func isSendBufferEmpty(conn net.Conn) (empty bool) {
 		empty = err == nil && n == 0
 	})
 	return empty
-}
-
-// resetSocket closes the socket underneath conn, and discards the data that its peer has not acknowledged.
-func resetSocket(conn net.Conn) {
-	withSocket(conn, func(fd int) {
-		_ = unix.SetsockoptLinger(fd, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1}) // on failure it closes normally
-	})
-	_ = underlyingConn(conn).Close() // It may be closed already.
 }
 
 // setUserTimeout sets for how long the kernel retransmits unacknowledged data.

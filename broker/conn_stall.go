@@ -31,7 +31,6 @@ type tcpState struct {
 	unsent     bool          // data waits for the peer or the network to take it
 	idle       time.Duration // time since data was last received
 	peerClosed bool          // the peer has closed or reset the connection
-	unanswered bool          // the kernel has repeated its last transmission, and has had no answer since
 	unread     bool          // it has done so after sending data that is still unread
 }
 

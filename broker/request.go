@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/internal/sockets"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
@@ -109,24 +110,21 @@ func (b *Broker) isExpired(m *session.Message) bool {
 
 // watchRequest withdraws a request that is about to be written if the client's link is down until its deadline. The
 // kernel would otherwise deliver it whenever the link returns, and only resetting the connection prevents that. A
-// client that is merely slow stays connected. It does nothing for other messages.
+// client that is merely slow stays connected. It does nothing for other messages. The caller holds mu.
 func (c *client) watchRequest(m *session.Message) {
-	if m.Deadline == 0 {
+	if m.Deadline == 0 || c.inProcess != nil {
 		return
 	}
-	earlier, known := bytesWrittenTo(c.sock.conn) // Their acknowledgement may come later, and says nothing about m.
-	if !known {
-		return
-	}
-	time.AfterFunc(time.Until(time.UnixMilli(m.Deadline)), func() {
-		if now, known := tcpStateOf(c.sock.conn); known && now.acked <= earlier && now.unanswered {
+	if c.sock.requests == nil {
+		c.sock.requests = &sockets.Withdrawer{Conn: c.sock.conn, OnReset: func() {
 			c.disconnect(closeInfo{
 				reason: codec.ReasonUnspecifiedError, will: true, cause: fsm.ReasonStalled,
 				detail: "its link was down until the deadline of a request, which must not arrive later",
 			})
-			resetSocket(c.sock.conn)
-		}
-	})
+		}}
+	}
+	// The size of the next write is not known yet. Its first byte shows whether the link has worked since.
+	c.sock.requests.Watch(1, time.UnixMilli(m.Deadline))
 }
 
 // dropLateRequest drops a message from the pendingQueue if it is a request whose deadline passed while it waited

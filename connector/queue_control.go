@@ -82,7 +82,8 @@ func (m *Manager) SkipStep(rec *logpb.Connector, limit int, upTo session.Pos) (s
 }
 
 // RetryStep returns a QueueStep that moves the oldest rejected messages up to upTo to the end of the main queue, as
-// many as fit. A bridge's incoming messages, and those that no outgoing rule matches, stay rejected.
+// many as fit. A bridge's incoming messages, and those that no outgoing rule matches, stay rejected. So do requests,
+// which would be sent after their deadline.
 func (m *Manager) RetryStep(rec *logpb.Connector, upTo session.Pos) (step QueueStep, err error) {
 	retrier := fsm.RefusedClient(rec.Put.Name)
 	all, err := m.queueHead(retrier, maxStepMessages, upTo)
@@ -97,7 +98,7 @@ func (m *Manager) RetryStep(rec *logpb.Connector, upTo session.Pos) (step QueueS
 	for _, q := range all {
 		r := decodeRejected(q)
 		again := &logpb.Deposit{Topic: r.Topic, Payload: r.Payload, Properties: r.Properties, Qos: uint32(r.QoS), Retain: r.Retain, Publisher: retrier}
-		stays := r.Topic == "" || bridge != nil && (r.inbound || !hasOutRule(bridge.Topics, r.Topic))
+		stays := r.Topic == "" || r.Deadline != 0 || bridge != nil && (r.inbound || !hasOutRule(bridge.Topics, r.Topic))
 		switch {
 		case stays:
 			again = &logpb.Deposit{Topic: q.Message.Topic, Payload: r.Payload, Properties: q.Message.Properties, Qos: 1}

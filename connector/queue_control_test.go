@@ -186,3 +186,14 @@ func TestRetryOfABridge(t *testing.T) {
 		t.Errorf("the former rules are %v", former)
 	}
 }
+
+func TestRequestIsNotRetried(t *testing.T) {
+	d := newDesk(t, deskSink)
+	d.apply(&logpb.Item{Kind: &logpb.Item_AdminPublish{AdminPublish: &logpb.AdminPublish{Topic: "a", Qos: 1, Deadline: 5000}}})
+	d.take(d.SkipStep(d.rec(), 1, everything))
+	for range 2 {
+		if step := d.take(d.RetryStep(d.rec(), everything)); step.Kept != 1 || len(d.waiting()) > 0 {
+			t.Fatalf("the step is %+v, and %d messages wait", step, len(d.waiting()))
+		}
+	}
+}

@@ -24,15 +24,16 @@ import (
 // Keys of the user properties that are prepended to a rejected message's own. keyTopic is the last. Earlier
 // releases wrote only keyReason and keyTopic, and read the property before keyTopic as the reason.
 const (
-	keyAt      = "mqcluster-at"
-	keyStamp   = "mqcluster-stamp"
-	keyClient  = "mqcluster-client"
-	keyQoS     = "mqcluster-qos"
-	keyRetain  = "mqcluster-retain"
-	keyInbound = "mqcluster-inbound"
-	keyCode    = "mqcluster-code" // the code of the reason and its arguments, as JSON
-	keyReason  = "mqcluster-reason"
-	keyTopic   = "mqcluster-topic"
+	keyAt       = "mqcluster-at"
+	keyStamp    = "mqcluster-stamp"
+	keyClient   = "mqcluster-client"
+	keyQoS      = "mqcluster-qos"
+	keyRetain   = "mqcluster-retain"
+	keyInbound  = "mqcluster-inbound"
+	keyDeadline = "mqcluster-deadline" // only for a request
+	keyCode     = "mqcluster-code"     // the code of the reason and its arguments, as JSON
+	keyReason   = "mqcluster-reason"
+	keyTopic    = "mqcluster-topic"
 )
 
 // rejectedMessage is a message that a connector could not deliver, in its originally published form.
@@ -55,6 +56,9 @@ func (r *rejectedMessage) encode(name string, pos session.Pos) *logpb.Rejection 
 	}
 	code, _ := json.Marshal(r.code) // Strings can always be encoded.
 	var properties []byte
+	if r.Deadline != 0 {
+		properties = codec.AppendUserProperty(nil, keyDeadline, strconv.FormatInt(r.Deadline, 10))
+	}
 	for _, p := range [][2]string{
 		{keyAt, strconv.FormatUint(uint64(r.At), 10)},
 		{keyStamp, strconv.FormatInt(r.Stamp, 10)},
@@ -84,6 +88,8 @@ func decodeRejected(q fsm.Queued) rejectedMessage {
 			r.At = session.Pos(number)
 		case keyStamp:
 			r.Stamp = int64(number)
+		case keyDeadline:
+			r.Deadline = int64(number)
 		case keyClient:
 			r.Publisher = value
 		case keyQoS:

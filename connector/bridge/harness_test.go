@@ -91,12 +91,13 @@ type rig struct {
 	far     *end
 	ended   error
 
-	pos    session.Pos
-	values map[string]retainedValue
-	queue  []fsm.Queued
-	near   *end
-	window int
-	flying map[uint16]bool
+	pos     session.Pos
+	values  map[string]retainedValue
+	queue   []fsm.Queued
+	near    *end
+	window  int
+	flying  map[uint16]bool
+	expired []uint16
 
 	seen    []string // what the other broker took, this cluster got, and the bridge reported
 	problem error
@@ -245,7 +246,7 @@ func (r *rig) store(m *session.Message) {
 
 func (r *rig) deliver(m *session.Message, pos session.Pos) {
 	told := *m
-	told.Properties = codec.AppendOrigin(nil, codec.Origin{Pos: pos, Stamp: m.Stamp, QoS: m.QoS, Publisher: m.Publisher})
+	told.Properties = codec.AppendOrigin(nil, codec.Origin{Pos: pos, Stamp: m.Stamp, QoS: m.QoS, Publisher: m.Publisher, Deadline: m.Deadline})
 	r.near.out <- codec.AppendPublish(nil, 5, &told, codec.PublishOptions{QoS: m.QoS, Retain: m.Retain, PacketID: uint16(pos)})
 }
 
@@ -281,6 +282,8 @@ func (d fakeDoor) SetWindow(n int)              { d.r.with(func() { d.r.window =
 func (fakeDoor) MaxPacket() int                 { return 1 << 20 }
 func (fakeDoor) ReleaseIncomingIDs() error      { return nil }
 func (fakeDoor) QueuePos(id uint16) session.Pos { return session.Pos(id) }
+
+func (d fakeDoor) MarkExpired(id uint16) { d.r.with(func() { d.r.expired = append(d.r.expired, id) }) }
 
 func (d fakeDoor) InFlight() (n int) {
 	d.r.with(func() {

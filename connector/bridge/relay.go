@@ -18,6 +18,7 @@ import (
 	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/sockets"
 	"github.com/mqcluster/mqcluster/mqtt/client"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
@@ -32,6 +33,7 @@ type Relay struct {
 	local, remote side
 	outSubs       []session.Subscription // the filters of the connector's local session
 	mig           migrationConn
+	requests      sockets.Withdrawer
 
 	// State of setUp. spareIDs are packet IDs that are unused until it returns.
 	spareIDs             []uint16
@@ -69,6 +71,7 @@ type SessionConn interface {
 	ReleaseIncomingIDs() error
 	UnusedPacketIDs(n int) []uint16
 	QueuePos(id uint16) session.Pos
+	MarkExpired(id uint16)
 }
 
 // side is one of a relay's two connections, local or remote, with the packets in flight to it.
@@ -119,6 +122,7 @@ func (r *Relay) Run(conn SessionConn) error {
 	r.local = side{Conn: client.New(conn, codec.Version5), way: spec.Out, name: "this cluster", viaName: r.Cluster, maxPacket: conn.MaxPacket()}
 	r.remote = side{Conn: r.link.Conn, way: spec.In, name: "the remote broker", viaName: r.remoteViaName(r.link), maxPacket: r.link.MaxPacket}
 	r.remote.inflight.setWindow, r.remote.inflight.maxBytes = conn.SetWindow, r.InflightBytes
+	r.requests = sockets.Withdrawer{Conn: r.link.NetConn(), Unsent: true, OnReset: func() { cancel(errRequestWithdrawn) }}
 	if !r.link.SessionPresent {
 		// The remote broker starts its packet IDs again, and one still in use here would swallow a message.
 		if err := conn.ReleaseIncomingIDs(); err != nil {
@@ -249,7 +253,10 @@ func (r *Relay) relayPublish(ctx context.Context, out []byte, k packet, truncate
 	} else if p.QoS > 0 {
 		r.received.Add(1)
 	}
-	src := &session.Message{Topic: string(p.Topic), Payload: p.Payload, Properties: p.Properties, QoS: p.QoS, Retain: p.Retain, Publisher: origin.Publisher}
+	src := &session.Message{
+		Topic: string(p.Topic), Payload: p.Payload, Properties: p.Properties, QoS: p.QoS, Retain: p.Retain,
+		Publisher: origin.Publisher, Deadline: origin.Deadline,
+	}
 	m, err := r.translate(k, &p, src, origin)
 	if err != nil {
 		return nil, err
@@ -273,6 +280,8 @@ func (r *Relay) relayPublish(ctx context.Context, out []byte, k packet, truncate
 			return nil, err
 		}
 		return out, k.from.ackDropped(p.QoS, p.PacketID)
+	case src.Deadline != 0:
+		return nil, r.relayRequest(ctx, out, inflightMessage{Message: src, pos: origin.Pos, qos: o.QoS}, m, o)
 	case p.QoS > 0:
 		k.to.inflight.add(p.PacketID, inflightMessage{Message: src, pos: origin.Pos, qos: o.QoS})
 	case k.to == &r.local || !r.stalled.Load(): // A write to a stalled broker does not show delivery.

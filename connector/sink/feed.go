@@ -20,6 +20,7 @@ type SessionConn interface {
 	net.Conn
 	Context() context.Context
 	SetWindow(n int)
+	MarkExpired(id uint16)
 }
 
 // Queue is the connector's replicated message queue.
@@ -79,6 +80,7 @@ type Feed struct {
 	// BufferBytes returns how much may be read while a batch is written, if that is less than usual. It may be nil.
 	BufferBytes func() int
 
+	session   SessionConn
 	local     *client.Conn
 	unacked   []Message // in the order of reading
 	batchSize int       // of the next write
@@ -98,7 +100,7 @@ const (
 	filtered
 	suspected // rejected, but possibly through a fault of the target
 	rejected
-	dropped // removed from the queue before it was written
+	dropped // removed from the queue before it was written, or a request that has timed out
 )
 
 const (
@@ -120,6 +122,7 @@ func (f *Feed) Run(conn SessionConn) error {
 	defer reader.Wait()
 	defer conn.Close()
 	ctx := conn.Context()
+	f.session = conn
 	if f.local, f.batchSize = client.New(conn, codec.Version5), f.Target.MaxBatch(); f.StartSingle {
 		f.batchSize = 1
 	}
@@ -161,6 +164,7 @@ func (f *Feed) readMessage() (m Message, err error) {
 	from, properties, err := codec.CutOrigin(p.Properties)
 	m = FromQueue(from.Pos, &session.Message{
 		Topic: string(p.Topic), Payload: p.Payload, Properties: properties, QoS: from.QoS, Retain: p.Retain, Publisher: from.Publisher, Stamp: from.Stamp,
+		Deadline: from.Deadline,
 	}, f.RetryClientID)
 	if m.packetID, m.Time = p.PacketID, f.WallTime(m.Stamp); m.Time.IsZero() {
 		m.Time = time.Now()
@@ -251,7 +255,8 @@ func (f *Feed) awaitPacer(ctx context.Context, buf *readBuffer, n int) error {
 	return err
 }
 
-// markDropped marks messages in f.unacked[from:] that a limit or an operator has removed from the queue.
+// markDropped marks messages in f.unacked[from:] that a limit or an operator has removed from the queue, and requests
+// whose deadline has passed.
 func (f *Feed) markDropped(from int) {
 	cursor := f.Queue.Cursor()
 	for i := from; i < len(f.unacked) && f.unacked[i].pos <= cursor; i++ {
@@ -259,6 +264,19 @@ func (f *Feed) markDropped(from int) {
 			m.state = dropped
 		}
 	}
+	for i := from; i < len(f.unacked); i++ {
+		f.dropIfTimedOut(&f.unacked[i])
+	}
+}
+
+// dropIfTimedOut drops m if it is an unwritten request whose deadline has passed, and reports whether it did.
+func (f *Feed) dropIfTimedOut(m *Message) bool {
+	if m.Deadline == 0 || m.Deadline > time.Now().UnixMilli() || m.state != pending && m.state != suspected {
+		return false
+	}
+	f.session.MarkExpired(m.packetID)
+	m.state = dropped
+	return true
 }
 
 // nextBatch returns the index of the first pending message in f.unacked[from:], and how many to write.
@@ -284,6 +302,9 @@ func (f *Feed) writeBatch(ctx context.Context, first, n int) (again bool, err er
 	case <-f.Stop:
 		return false, ErrStopped
 	default:
+	}
+	if n == 1 && f.dropIfTimedOut(&f.unacked[first]) { // Probes follow each other without markDropped.
+		return false, nil
 	}
 	if f.Pacer == nil { // A paced write may take any time. Each of its requests has a timeout.
 		var cancel context.CancelFunc

@@ -41,6 +41,7 @@ type rig struct {
 	next     int
 	window   int
 	acked    []int
+	expired  []uint16
 	writes   [][]Message
 	taken    []string
 	aside    []string
@@ -91,6 +92,8 @@ func (r *rig) SetWindow(n int) {
 		time.Sleep(time.Nanosecond) // synctest's clock advances only when all goroutines wait
 	}
 }
+
+func (r *rig) MarkExpired(id uint16) { r.with(func() { r.expired = append(r.expired, id) }) }
 
 func (r *rig) Cursor() (p session.Pos) { r.with(func() { p = r.cursor }); return p }
 func (r *rig) IsTrimming() (is bool)   { r.with(func() { is = r.trimming }); return is }
@@ -155,7 +158,7 @@ func (r *rig) frames() (b []byte) {
 	r.with(func() {
 		for ; r.next < len(r.queue) && r.next-len(r.acked) < r.window; r.next++ {
 			m := r.queue[r.next]
-			m.Properties = append(codec.AppendOrigin(nil, codec.Origin{Pos: session.Pos(r.next + 1), Stamp: 5000, QoS: 1, Publisher: m.Publisher}), m.Properties...)
+			m.Properties = append(codec.AppendOrigin(nil, codec.Origin{Pos: session.Pos(r.next + 1), Stamp: 5000, QoS: 1, Publisher: m.Publisher, Deadline: m.Deadline}), m.Properties...)
 			b = codec.AppendPublish(b, codec.Version5, &m, codec.PublishOptions{QoS: 1, PacketID: uint16(r.next + 1)})
 		}
 	})

@@ -100,6 +100,9 @@ type webSocketConn struct {
 func (w *webSocketConn) Read(b []byte) (int, error)  { return w.stream.Read(b) }
 func (w *webSocketConn) Write(b []byte) (int, error) { return w.stream.Write(b) }
 
+// NetConn returns the connection that carries the WebSocket, as tls.Conn does.
+func (w *webSocketConn) NetConn() net.Conn { return w.Conn }
+
 // Close skips the closing handshake, which would wait for a server that may be gone.
 func (w *webSocketConn) Close() error {
 	err := w.Conn.Close()

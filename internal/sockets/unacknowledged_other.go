@@ -2,4 +2,8 @@
 
 package sockets
 
-func sendQueueBytes(uintptr) int { return 0 }
+import "net"
+
+func sendQueueBytes(uintptr) int                     { return 0 }
+func sendStateOf(net.Conn) (s sendState, known bool) { return s, false }
+func setResetOnClose(net.Conn, bool)                 {}

@@ -114,6 +114,9 @@ func (c *Conn) Write(b []byte) error {
 	return nil
 }
 
+// NetConn returns the network connection, for a caller that inspects its socket.
+func (c *Conn) NetConn() net.Conn { return c.conn }
+
 // Close closes the network connection without a DISCONNECT, which unblocks reads and writes.
 func (c *Conn) Close() error { return c.conn.Close() }
 

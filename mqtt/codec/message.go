@@ -83,17 +83,27 @@ type Origin struct {
 	Stamp     int64
 	QoS       byte // as it was published
 	Publisher string
+	Deadline  int64 // as in session.Message
 }
 
-const originSize = 8 + 8 + 1
+// Only a request has the deadline. An origin without one is also stored, with a message that a sink retries.
+const (
+	originSize        = 8 + 8 + 1
+	requestOriginSize = originSize + 8
+)
 
 // AppendOrigin encodes o as a user property and appends it to dst.
 func AppendOrigin(dst []byte, o Origin) []byte {
-	var raw [originSize]byte
+	var raw [requestOriginSize]byte
 	binary.BigEndian.PutUint64(raw[:], uint64(o.Pos))
 	binary.BigEndian.PutUint64(raw[8:], uint64(o.Stamp))
 	raw[16] = o.QoS
-	dst = hex.AppendEncode(append(dst, propUser, 0, 2*originSize), raw[:])
+	size := byte(originSize)
+	if o.Deadline != 0 {
+		binary.BigEndian.PutUint64(raw[originSize:], uint64(o.Deadline))
+		size = requestOriginSize
+	}
+	dst = hex.AppendEncode(append(dst, propUser, 0, 2*size), raw[:size])
 	return append(binary.BigEndian.AppendUint16(dst, uint16(len(o.Publisher))), o.Publisher...)
 }
 
@@ -101,10 +111,13 @@ func AppendOrigin(dst []byte, o Origin) []byte {
 func CutOrigin(props []byte) (o Origin, rest []byte, err error) {
 	r := reader{b: props}
 	id, key, publisher := r.byte(), r.bytes(), r.bytes()
-	var raw [originSize]byte
-	if r.err != nil || id != propUser || len(key) != 2*originSize {
+	var raw [requestOriginSize]byte
+	if r.err != nil || id != propUser || len(key) != 2*originSize && len(key) != 2*requestOriginSize {
 		return o, nil, malformed("message without an origin")
 	}
 	_, err = hex.Decode(raw[:], key)
-	return Origin{session.Pos(binary.BigEndian.Uint64(raw[:])), int64(binary.BigEndian.Uint64(raw[8:])), raw[16], string(publisher)}, r.b, err
+	return Origin{
+		Pos: session.Pos(binary.BigEndian.Uint64(raw[:])), Stamp: int64(binary.BigEndian.Uint64(raw[8:])), QoS: raw[16],
+		Publisher: string(publisher), Deadline: int64(binary.BigEndian.Uint64(raw[originSize:])),
+	}, r.b, err
 }

@@ -147,7 +147,7 @@ func retryRefused(ctx context.Context, r *cli.Remote, c *api.Client, name string
 	return ShowMoved(r, sum, err, "still rejected", func() {
 		fmt.Fprintf(r.Out, "%s of connector %s queued again\n", CountMessages(sum.Messages), name)
 		if sum.Kept > 0 {
-			fmt.Fprintf(r.Out, "%s not queued: only messages that match an outbound bridge rule can be retried\n", CountMessages(sum.Kept))
+			fmt.Fprintf(r.Out, "%s not queued: requests, and messages that match no outbound bridge rule, cannot be retried\n", CountMessages(sum.Kept))
 		}
 	})
 }
