@@ -7,7 +7,9 @@ import (
 	"github.com/mochi-mqtt/server/v2/packets"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 // request publishes a request whose expiry is far away, as after an outage, and returns its deadline.
@@ -82,4 +84,36 @@ func testRequestDoesNotOutwaitAQoS2Message(t *testing.T) {
 	c.nodes[1].releaseHeld()
 	device.wantMessages("cmd", "first")
 	device.quiet()
+}
+
+func TestConnectorReportsARequestAsExpired(t *testing.T) {
+	onVirtualTime(t, testConnectorReportsARequestAsExpired)
+}
+func testConnectorReportsARequestAsExpired(t *testing.T) {
+	c := newCluster(t, 1, Config{})
+	n := c.nodes[0]
+	c.commit(&logpb.Item{Kind: &logpb.Item_ConnectorPut{ConnectorPut: &logpb.ConnectorPut{
+		Name: "k", Subscriptions: []*logpb.Subscription{{Filter: "cmd", Qos: 1}},
+	}}})
+	conn, err := n.broker.OpenInProcess(t.Context(), "k", n.store.Connectors()["k"].Version, true, nil)
+	require.NoError(t, err)
+	conn.SetWindow(1)
+	deadline := c.request("cmd", "open", time.Second)
+	connector := &peer{t: t, conn: conn, version: 5}
+	frame := make([]byte, 1024)
+	size, err := conn.Read(frame)
+	require.NoError(t, err)
+	var p codec.PublishPacket
+	require.NoError(t, codec.ParsePublish(frame[:size], 5, &p))
+	if origin, _, err := codec.CutOrigin(p.Properties); err != nil || origin.Deadline != deadline.UnixMilli() {
+		t.Errorf("the origin is %+v: %v", origin, err)
+	}
+	conn.MarkExpired(p.PacketID)
+	connector.ack(codec.TypePuback, p.PacketID, 0)
+	c.settle()
+	require.NoError(t, conn.Close())
+	c.settle()
+	if account, err := n.store.Account("k"); err != nil || account.Expired != 1 || account.Delivered != 0 {
+		t.Errorf("the account is %+v: %v", account, err)
+	}
 }
