@@ -266,7 +266,8 @@ func TestFollowerIsNotExcludedAfterARepair(t *testing.T) {
 		const size, every = 4 << 10, 100 * time.Millisecond
 		c := newReadyCluster(t, 3, func(cfg *Config) { cfg.Lease = 5 * time.Second })
 		leader, cut := c.leader(), c.followers()[0]
-		c.network.Link(leader.name, cut.name).SetBandwidth(4 * size * int(time.Second/every))
+		c.network.Link(leader.name, cut.name).SetBandwidth(5 * size * int(time.Second/every) / 2)
+		cut.SetClients(false, true)
 		publishFor := func(d time.Duration) {
 			for range d / every {
 				leader.Submit(largePublish(size), func(fsm.Result) {})
@@ -277,9 +278,9 @@ func TestFollowerIsNotExcludedAfterARepair(t *testing.T) {
 		c.isolate(cut)
 		publishFor(20 * time.Second)
 		c.reconnect(cut)
-		publishFor(25 * time.Second)
+		publishFor(30 * time.Second)
 		if !cut.HasLease() || cut.IsLate() {
-			t.Errorf("25 s after the repair: lease %v, %+v", cut.HasLease(), cut.Standing())
+			t.Errorf("30 s after the repair: lease %v, %+v", cut.HasLease(), cut.Standing())
 		}
 	})
 }
