@@ -40,6 +40,10 @@ func (a *applier) applyAdminCommand(it *logpb.Item, r *Result) error {
 		a.tokens.applyLoginRenew(k.LoginRenew)
 	case *logpb.Item_AdminPublish:
 		r.Matched = a.applyAdminPublish(it.Tenant, k.AdminPublish, r.Pos)
+	case *logpb.Item_SessionsEnd:
+		applySessionsEnd(a, k.SessionsEnd, r)
+	case *logpb.Item_RetainedDelete:
+		r.Count = applyRetainedDelete(a, k.RetainedDelete)
 	case *logpb.Item_DelayedCancel:
 		r.Err = a.delayed.applyDelayedCancel(it.Tenant, k.DelayedCancel)
 	case *logpb.Item_ShareSettle:

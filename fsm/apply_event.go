@@ -30,7 +30,8 @@ type Result struct {
 	Err error
 	// Pos is the command's position in the Raft log, or 0 if it was never applied.
 	Pos session.Pos
-	// Count is the number of messages that a ShareSettle has retried or discarded.
+	// Count is the number of messages that a ShareSettle has retried or discarded, or that a SessionsEnd or a
+	// RetainedDelete has deleted.
 	Count int
 	// Matched reports whether a Publish matched any subscription in the replicated state, or whether a ShareReturn is
 	// complete.
@@ -42,7 +43,7 @@ type Result struct {
 	NoRetained uint16
 	// Found reports for a Rel whether the packet ID was in use, and for an Unsubscribe whether each filter was
 	// subscribed. For an Outbound it reports whether each QoS 2 state was recorded. If one was not, a Trim has
-	// dropped its message, which must not be sent.
+	// dropped its message, which must not be sent. For a SessionsEnd it reports whether each session was ended.
 	Found []bool
 	// Existed reports for each filter of a Subscribe whether it was already subscribed (Retain Handling 1).
 	Existed []bool
@@ -107,6 +108,9 @@ const (
 	// EventShareDropped (Client, Number) reports that messages of a share group were deleted with a subscription or
 	// a session. Client is the group's filter.
 	EventShareDropped
+	// EventSessionDropped (Client, Number) reports that queued messages were deleted with a session that expired, or
+	// that an operator ended.
+	EventSessionDropped
 	// EventDelayedLate (Message) reports that a delayed message was dropped because of delayed.max_late.
 	EventDelayedLate
 	// EventDelayedDenied (Message) reports that a delayed message was dropped because its publisher has lost access.

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"strings"
 	"unicode/utf8"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -56,8 +55,7 @@ const (
 
 // hasTimeline reports whether device events are recorded for s. The cluster's internal sessions have none.
 func (dt *deviceTable) hasTimeline(s *sess) bool {
-	return dt.reached >= levelHistory && !s.isPlaceholder() && s.rec.User != ConnectorUser &&
-		(s.rec.Address != "" || !strings.HasPrefix(s.client, ImportClientPrefix))
+	return dt.reached >= levelHistory && !s.isInternal()
 }
 
 // recordSessionEvent completes e with the current state of s, and appends it to the timeline.

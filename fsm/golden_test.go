@@ -417,6 +417,7 @@ func goldenLog(r *tape) []*raft.Log {
 	goldenTenants(r)
 	goldenClientLogins(r)
 	goldenAnswers(r)
+	goldenLeftovers(r)
 	r.admin("a", loginItem("session", "anna", r.stamp+60_000, r.stamp+180_000))
 	r.admin("a", renewItem("session", r.stamp+120_000))
 	ahead := int64(90_000)

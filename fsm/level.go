@@ -65,9 +65,11 @@ func LevelOf(item *logpb.Item) uint32 {
 			return LevelV070
 		}
 	case *logpb.Item_SettingPut:
-		if needsLevelV070(k.SettingPut) {
+		if needsLevelV070(k.SettingPut) || k.SettingPut.GetKey() == settingSessionLimit {
 			return LevelV070
 		}
+	case *logpb.Item_SessionsEnd, *logpb.Item_RetainedDelete:
+		return LevelV070
 	case *logpb.Item_Progress:
 		if proto.Size(k.Progress) == 0 {
 			return 0

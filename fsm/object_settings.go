@@ -322,6 +322,7 @@ func (st *state) reloadLimits() {
 		t.limits, t.noTopicAliases = st.limits, st.objects.settings[SettingNoTopicAliases] != ""
 		t.fullQueues = fullQueuesIn(st.objects.settings)
 	})
+	st.timers.loadSessionLimit(st)
 	st.devices.watched = st.limits.WatchedRoles()
 	st.histories.updateDeviceStreamLimits()
 	st.histories.streams.fittedOpen = headBytesIn(st.objects.settings)

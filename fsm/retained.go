@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
@@ -179,4 +180,16 @@ func (a *applier) putRetained(p session.Pos, m *session.Message) {
 	}
 	a.noteRetained(m.Topic, retainedOrigin{p, m.Publisher})
 	a.set(k, appendMessage(uint64Value(uint64(p)), m, nil))
+}
+
+// applyRetainedDelete deletes and counts the messages of c that have not been replaced. As when one expires, nothing is
+// published.
+func applyRetainedDelete(a *applier, c *logpb.RetainedDelete) (deleted int) {
+	for _, m := range c.Messages {
+		if at := a.originOfRetained(m.Topic).at; at != 0 && uint64(at) == m.Pos {
+			a.putRetained(at, &session.Message{Topic: m.Topic})
+			deleted++
+		}
+	}
+	return deleted
 }

@@ -98,8 +98,8 @@ func (a *applier) setOffline(s *sess, d disconnectOptions) {
 	}
 	if expiry != session.Never {
 		rec.ExpiresAt = a.now + int64(expiry)*1000
-		a.timers.add(rec.ExpiresAt, rec.Client)
 	}
+	a.timers.add(a.timers.expiryOf(s), rec.Client)
 	a.putSession(s)
 	a.redistributeShared(s, s.subList(), false)
 }
@@ -162,6 +162,7 @@ func (a *applier) applySessionEnd(c *logpb.SessionEnd, r *Result) {
 		a.publishEMQXDisconnected(s, ReasonSessionEnded, false)
 		a.devices.recordDisconnect(s, ReasonSessionEnded, nil)
 	}
+	s.reportDroppedQueue(a.batch)
 	a.devices.recordSessionEnd(s, SessionEndedByOperator)
 	a.endSession(s)
 }

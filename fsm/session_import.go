@@ -105,8 +105,8 @@ func (a *applier) importSession(c *logpb.SessionPut, p session.Pos) *sess {
 	a.openOfflineSpan(s)
 	if c.Expiry != session.Never {
 		s.rec.ExpiresAt = a.now + max(int64(c.Remaining), 1)*1000
-		a.timers.add(s.rec.ExpiresAt, c.Client)
 	}
+	a.timers.add(a.timers.expiryOf(s), c.Client)
 	return s
 }
 

@@ -132,7 +132,7 @@ func (a *applier) catchUpSession(it *logpb.Item) {
 	if s.isLost() {
 		a.disconnectAfterNodeDown(s)
 	}
-	for _, at := range [...]int64{s.rec.WillAt, s.rec.ExpiresAt} {
+	for _, at := range [...]int64{s.rec.WillAt, a.timers.expiryOf(s)} {
 		if at != 0 && at <= a.now {
 			a.fireSessionTimer(s.client, at)
 		}

@@ -11,6 +11,8 @@ import (
 type timers struct {
 	h    timerHeap
 	live int // the size of the heap after the last dropStaleTimers
+	// sessionLimit is the value of settingSessionLimit, or 0.
+	sessionLimit uint32
 }
 
 // timerSlack is how many extra timers dropStaleTimers tolerates, so that a small heap is not rebuilt often.
@@ -28,7 +30,7 @@ func (st *state) dropStaleTimers() {
 			return false
 		}
 		s := st.sessions[i.client]
-		return s == nil || i.at != s.rec.ExpiresAt && i.at != s.rec.WillAt
+		return s == nil || i.at != t.expiryOf(s) && i.at != s.rec.WillAt
 	})
 	heap.Init(&t.h)
 	t.live = len(t.h)

@@ -46,7 +46,8 @@ func (a *applier) fireSessionTimer(client string, at int64) (fired bool) {
 	switch s := a.sessions[client]; {
 	case s == nil || s.rec.Owner != "":
 		return false
-	case at == s.rec.ExpiresAt:
+	case at == a.timers.expiryOf(s):
+		s.reportDroppedQueue(a.batch)
 		a.devices.recordSessionEnd(s, SessionExpired)
 		a.endSession(s)
 	case at == s.rec.WillAt:

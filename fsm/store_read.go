@@ -110,7 +110,7 @@ func (s *Store) Session(client string) *logpb.Session {
 		return nil
 	}
 	rec := proto.CloneOf(o.rec)
-	rec.Cursor = o.cursor.Load()
+	rec.Cursor, rec.ExpiresAt = o.cursor.Load(), s.state.timers.expiryOf(o)
 	for _, n := range o.subList() {
 		if !n.leaving {
 			rec.Subscriptions = append(rec.Subscriptions, n.toProto())
@@ -333,8 +333,8 @@ func (s *Store) appendBriefs(dst []SessionBrief, names []string) []SessionBrief 
 		}
 		dst = append(dst, SessionBrief{
 			Client: name, User: o.rec.User, Node: o.rec.Owner, Address: o.rec.Address, Protocol: o.rec.Protocol,
-			Expiry: o.rec.Expiry, Since: o.rec.Since, ExpiresAt: o.rec.ExpiresAt, WillAt: o.rec.WillAt, Subscriptions: o.subSet().count,
-			Deposits: o.countImportSubs(),
+			Expiry: o.rec.Expiry, Since: o.rec.Since, ExpiresAt: s.state.timers.expiryOf(o), WillAt: o.rec.WillAt,
+			Subscriptions: o.subSet().count, Deposits: o.countImportSubs(),
 		})
 	}
 	return dst

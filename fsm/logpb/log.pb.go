@@ -514,6 +514,8 @@ type Item struct {
 	//	*Item_SessionEnd
 	//	*Item_Trim
 	//	*Item_SessionPut
+	//	*Item_SessionsEnd
+	//	*Item_RetainedDelete
 	//	*Item_BanPut
 	//	*Item_BanRemove
 	//	*Item_AuditPut
@@ -811,6 +813,24 @@ func (x *Item) GetSessionPut() *SessionPut {
 	if x != nil {
 		if x, ok := x.Kind.(*Item_SessionPut); ok {
 			return x.SessionPut
+		}
+	}
+	return nil
+}
+
+func (x *Item) GetSessionsEnd() *SessionsEnd {
+	if x != nil {
+		if x, ok := x.Kind.(*Item_SessionsEnd); ok {
+			return x.SessionsEnd
+		}
+	}
+	return nil
+}
+
+func (x *Item) GetRetainedDelete() *RetainedDelete {
+	if x != nil {
+		if x, ok := x.Kind.(*Item_RetainedDelete); ok {
+			return x.RetainedDelete
 		}
 	}
 	return nil
@@ -1279,6 +1299,14 @@ type Item_SessionPut struct {
 	SessionPut *SessionPut `protobuf:"bytes,32,opt,name=session_put,json=sessionPut,proto3,oneof"`
 }
 
+type Item_SessionsEnd struct {
+	SessionsEnd *SessionsEnd `protobuf:"bytes,70,opt,name=sessions_end,json=sessionsEnd,proto3,oneof"`
+}
+
+type Item_RetainedDelete struct {
+	RetainedDelete *RetainedDelete `protobuf:"bytes,71,opt,name=retained_delete,json=retainedDelete,proto3,oneof"`
+}
+
 type Item_BanPut struct {
 	BanPut *BanPut `protobuf:"bytes,38,opt,name=ban_put,json=banPut,proto3,oneof"`
 }
@@ -1478,6 +1506,10 @@ func (*Item_SessionEnd) isItem_Kind() {}
 func (*Item_Trim) isItem_Kind() {}
 
 func (*Item_SessionPut) isItem_Kind() {}
+
+func (*Item_SessionsEnd) isItem_Kind() {}
+
+func (*Item_RetainedDelete) isItem_Kind() {}
 
 func (*Item_BanPut) isItem_Kind() {}
 
@@ -5725,6 +5757,165 @@ func (x *SessionEnd) GetClient() string {
 	return ""
 }
 
+// SessionsEnd deletes those of the named sessions that are offline and meet its conditions when it is applied. From level 23.
+type SessionsEnd struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Clients       []string               `protobuf:"bytes,1,rep,name=clients,proto3" json:"clients,omitempty"`
+	User          string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`                    // empty: any
+	AwayMs        int64                  `protobuf:"varint,3,opt,name=away_ms,json=awayMs,proto3" json:"away_ms,omitempty"` // the least cluster time since the disconnect
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SessionsEnd) Reset() {
+	*x = SessionsEnd{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[59]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SessionsEnd) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SessionsEnd) ProtoMessage() {}
+
+func (x *SessionsEnd) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[59]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SessionsEnd.ProtoReflect.Descriptor instead.
+func (*SessionsEnd) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{59}
+}
+
+func (x *SessionsEnd) GetClients() []string {
+	if x != nil {
+		return x.Clients
+	}
+	return nil
+}
+
+func (x *SessionsEnd) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *SessionsEnd) GetAwayMs() int64 {
+	if x != nil {
+		return x.AwayMs
+	}
+	return 0
+}
+
+// RetainedDelete deletes retained messages without a message to their subscribers. From level 23.
+type RetainedDelete struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Messages      []*RetainedVersion     `protobuf:"bytes,1,rep,name=messages,proto3" json:"messages,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetainedDelete) Reset() {
+	*x = RetainedDelete{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[60]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetainedDelete) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetainedDelete) ProtoMessage() {}
+
+func (x *RetainedDelete) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[60]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetainedDelete.ProtoReflect.Descriptor instead.
+func (*RetainedDelete) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{60}
+}
+
+func (x *RetainedDelete) GetMessages() []*RetainedVersion {
+	if x != nil {
+		return x.Messages
+	}
+	return nil
+}
+
+// RetainedVersion names the retained message of a topic, as long as no other has replaced it.
+type RetainedVersion struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Pos           uint64                 `protobuf:"varint,2,opt,name=pos,proto3" json:"pos,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetainedVersion) Reset() {
+	*x = RetainedVersion{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[61]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetainedVersion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetainedVersion) ProtoMessage() {}
+
+func (x *RetainedVersion) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[61]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetainedVersion.ProtoReflect.Descriptor instead.
+func (*RetainedVersion) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{61}
+}
+
+func (x *RetainedVersion) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *RetainedVersion) GetPos() uint64 {
+	if x != nil {
+		return x.Pos
+	}
+	return 0
+}
+
 // SessionPut imports a session and its queued messages from another broker. A long queue takes several
 // commands, in order, of which only the first has the subscriptions.
 type SessionPut struct {
@@ -5751,7 +5942,7 @@ type SessionPut struct {
 
 func (x *SessionPut) Reset() {
 	*x = SessionPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[59]
+	mi := &file_fsm_logpb_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5763,7 +5954,7 @@ func (x *SessionPut) String() string {
 func (*SessionPut) ProtoMessage() {}
 
 func (x *SessionPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[59]
+	mi := &file_fsm_logpb_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5776,7 +5967,7 @@ func (x *SessionPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionPut.ProtoReflect.Descriptor instead.
 func (*SessionPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{59}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SessionPut) GetClient() string {
@@ -5869,7 +6060,7 @@ type Deposit struct {
 
 func (x *Deposit) Reset() {
 	*x = Deposit{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[60]
+	mi := &file_fsm_logpb_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5881,7 +6072,7 @@ func (x *Deposit) String() string {
 func (*Deposit) ProtoMessage() {}
 
 func (x *Deposit) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[60]
+	mi := &file_fsm_logpb_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5894,7 +6085,7 @@ func (x *Deposit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deposit.ProtoReflect.Descriptor instead.
 func (*Deposit) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{60}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Deposit) GetTopic() string {
@@ -5982,7 +6173,7 @@ type ApiTokenPut struct {
 
 func (x *ApiTokenPut) Reset() {
 	*x = ApiTokenPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[61]
+	mi := &file_fsm_logpb_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5994,7 +6185,7 @@ func (x *ApiTokenPut) String() string {
 func (*ApiTokenPut) ProtoMessage() {}
 
 func (x *ApiTokenPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[61]
+	mi := &file_fsm_logpb_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6007,7 +6198,7 @@ func (x *ApiTokenPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiTokenPut.ProtoReflect.Descriptor instead.
 func (*ApiTokenPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{61}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ApiTokenPut) GetId() string {
@@ -6061,7 +6252,7 @@ type ApiTokenRemove struct {
 
 func (x *ApiTokenRemove) Reset() {
 	*x = ApiTokenRemove{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[62]
+	mi := &file_fsm_logpb_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6073,7 +6264,7 @@ func (x *ApiTokenRemove) String() string {
 func (*ApiTokenRemove) ProtoMessage() {}
 
 func (x *ApiTokenRemove) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[62]
+	mi := &file_fsm_logpb_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6086,7 +6277,7 @@ func (x *ApiTokenRemove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiTokenRemove.ProtoReflect.Descriptor instead.
 func (*ApiTokenRemove) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{62}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ApiTokenRemove) GetId() string {
@@ -6111,7 +6302,7 @@ type Login struct {
 
 func (x *Login) Reset() {
 	*x = Login{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[63]
+	mi := &file_fsm_logpb_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6123,7 +6314,7 @@ func (x *Login) String() string {
 func (*Login) ProtoMessage() {}
 
 func (x *Login) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[63]
+	mi := &file_fsm_logpb_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6136,7 +6327,7 @@ func (x *Login) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Login.ProtoReflect.Descriptor instead.
 func (*Login) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{63}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Login) GetVia() string {
@@ -6192,7 +6383,7 @@ type LoginRenew struct {
 
 func (x *LoginRenew) Reset() {
 	*x = LoginRenew{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[64]
+	mi := &file_fsm_logpb_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6204,7 +6395,7 @@ func (x *LoginRenew) String() string {
 func (*LoginRenew) ProtoMessage() {}
 
 func (x *LoginRenew) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[64]
+	mi := &file_fsm_logpb_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6217,7 +6408,7 @@ func (x *LoginRenew) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginRenew.ProtoReflect.Descriptor instead.
 func (*LoginRenew) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{64}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *LoginRenew) GetId() string {
@@ -6253,7 +6444,7 @@ type AdminPublish struct {
 
 func (x *AdminPublish) Reset() {
 	*x = AdminPublish{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[65]
+	mi := &file_fsm_logpb_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6265,7 +6456,7 @@ func (x *AdminPublish) String() string {
 func (*AdminPublish) ProtoMessage() {}
 
 func (x *AdminPublish) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[65]
+	mi := &file_fsm_logpb_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6278,7 +6469,7 @@ func (x *AdminPublish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminPublish.ProtoReflect.Descriptor instead.
 func (*AdminPublish) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{65}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *AdminPublish) GetTopic() string {
@@ -6369,7 +6560,7 @@ type ConnectorPut struct {
 
 func (x *ConnectorPut) Reset() {
 	*x = ConnectorPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[66]
+	mi := &file_fsm_logpb_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6381,7 +6572,7 @@ func (x *ConnectorPut) String() string {
 func (*ConnectorPut) ProtoMessage() {}
 
 func (x *ConnectorPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[66]
+	mi := &file_fsm_logpb_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6394,7 +6585,7 @@ func (x *ConnectorPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorPut.ProtoReflect.Descriptor instead.
 func (*ConnectorPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{66}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ConnectorPut) GetName() string {
@@ -6476,7 +6667,7 @@ type ConnectorRemove struct {
 
 func (x *ConnectorRemove) Reset() {
 	*x = ConnectorRemove{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[67]
+	mi := &file_fsm_logpb_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6488,7 +6679,7 @@ func (x *ConnectorRemove) String() string {
 func (*ConnectorRemove) ProtoMessage() {}
 
 func (x *ConnectorRemove) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[67]
+	mi := &file_fsm_logpb_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6501,7 +6692,7 @@ func (x *ConnectorRemove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorRemove.ProtoReflect.Descriptor instead.
 func (*ConnectorRemove) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{67}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ConnectorRemove) GetName() string {
@@ -6532,7 +6723,7 @@ type ConnectorNote struct {
 
 func (x *ConnectorNote) Reset() {
 	*x = ConnectorNote{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[68]
+	mi := &file_fsm_logpb_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6544,7 +6735,7 @@ func (x *ConnectorNote) String() string {
 func (*ConnectorNote) ProtoMessage() {}
 
 func (x *ConnectorNote) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[68]
+	mi := &file_fsm_logpb_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6557,7 +6748,7 @@ func (x *ConnectorNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorNote.ProtoReflect.Descriptor instead.
 func (*ConnectorNote) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{68}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ConnectorNote) GetName() string {
@@ -6643,7 +6834,7 @@ type Settlement struct {
 
 func (x *Settlement) Reset() {
 	*x = Settlement{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[69]
+	mi := &file_fsm_logpb_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6655,7 +6846,7 @@ func (x *Settlement) String() string {
 func (*Settlement) ProtoMessage() {}
 
 func (x *Settlement) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[69]
+	mi := &file_fsm_logpb_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6668,7 +6859,7 @@ func (x *Settlement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settlement.ProtoReflect.Descriptor instead.
 func (*Settlement) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{69}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Settlement) GetEpoch() uint64 {
@@ -6731,7 +6922,7 @@ type Rejection struct {
 
 func (x *Rejection) Reset() {
 	*x = Rejection{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[70]
+	mi := &file_fsm_logpb_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6743,7 +6934,7 @@ func (x *Rejection) String() string {
 func (*Rejection) ProtoMessage() {}
 
 func (x *Rejection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[70]
+	mi := &file_fsm_logpb_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6756,7 +6947,7 @@ func (x *Rejection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rejection.ProtoReflect.Descriptor instead.
 func (*Rejection) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{70}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Rejection) GetAt() uint64 {
@@ -6786,7 +6977,7 @@ type Retry struct {
 
 func (x *Retry) Reset() {
 	*x = Retry{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[71]
+	mi := &file_fsm_logpb_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6798,7 +6989,7 @@ func (x *Retry) String() string {
 func (*Retry) ProtoMessage() {}
 
 func (x *Retry) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[71]
+	mi := &file_fsm_logpb_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6811,7 +7002,7 @@ func (x *Retry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retry.ProtoReflect.Descriptor instead.
 func (*Retry) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{71}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Retry) GetAt() uint64 {
@@ -6849,7 +7040,7 @@ type Remote struct {
 
 func (x *Remote) Reset() {
 	*x = Remote{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[72]
+	mi := &file_fsm_logpb_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6861,7 +7052,7 @@ func (x *Remote) String() string {
 func (*Remote) ProtoMessage() {}
 
 func (x *Remote) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[72]
+	mi := &file_fsm_logpb_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6874,7 +7065,7 @@ func (x *Remote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remote.ProtoReflect.Descriptor instead.
 func (*Remote) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{72}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Remote) GetCluster() string {
@@ -6921,7 +7112,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[73]
+	mi := &file_fsm_logpb_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6933,7 +7124,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[73]
+	mi := &file_fsm_logpb_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6946,7 +7137,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{73}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Trim) GetReason() uint32 {
@@ -6989,7 +7180,7 @@ type SessionTrim struct {
 
 func (x *SessionTrim) Reset() {
 	*x = SessionTrim{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[74]
+	mi := &file_fsm_logpb_log_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7001,7 +7192,7 @@ func (x *SessionTrim) String() string {
 func (*SessionTrim) ProtoMessage() {}
 
 func (x *SessionTrim) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[74]
+	mi := &file_fsm_logpb_log_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7014,7 +7205,7 @@ func (x *SessionTrim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionTrim.ProtoReflect.Descriptor instead.
 func (*SessionTrim) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{74}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *SessionTrim) GetClient() string {
@@ -7059,7 +7250,7 @@ type Message struct {
 
 func (x *Message) Reset() {
 	*x = Message{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[75]
+	mi := &file_fsm_logpb_log_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7071,7 +7262,7 @@ func (x *Message) String() string {
 func (*Message) ProtoMessage() {}
 
 func (x *Message) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[75]
+	mi := &file_fsm_logpb_log_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7084,7 +7275,7 @@ func (x *Message) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Message.ProtoReflect.Descriptor instead.
 func (*Message) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{75}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Message) GetTopic() string {
@@ -7216,7 +7407,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[76]
+	mi := &file_fsm_logpb_log_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7228,7 +7419,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[76]
+	mi := &file_fsm_logpb_log_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7241,7 +7432,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{76}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Session) GetClient() string {
@@ -7473,7 +7664,7 @@ type Former struct {
 
 func (x *Former) Reset() {
 	*x = Former{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[77]
+	mi := &file_fsm_logpb_log_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7485,7 +7676,7 @@ func (x *Former) String() string {
 func (*Former) ProtoMessage() {}
 
 func (x *Former) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[77]
+	mi := &file_fsm_logpb_log_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7498,7 +7689,7 @@ func (x *Former) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Former.ProtoReflect.Descriptor instead.
 func (*Former) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{77}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Former) GetClient() string {
@@ -7568,7 +7759,7 @@ type Span struct {
 
 func (x *Span) Reset() {
 	*x = Span{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[78]
+	mi := &file_fsm_logpb_log_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7580,7 +7771,7 @@ func (x *Span) String() string {
 func (*Span) ProtoMessage() {}
 
 func (x *Span) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[78]
+	mi := &file_fsm_logpb_log_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7593,7 +7784,7 @@ func (x *Span) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Span.ProtoReflect.Descriptor instead.
 func (*Span) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{78}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Span) GetFrom() uint64 {
@@ -7630,7 +7821,7 @@ type SessionSubscription struct {
 
 func (x *SessionSubscription) Reset() {
 	*x = SessionSubscription{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[79]
+	mi := &file_fsm_logpb_log_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7642,7 +7833,7 @@ func (x *SessionSubscription) String() string {
 func (*SessionSubscription) ProtoMessage() {}
 
 func (x *SessionSubscription) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[79]
+	mi := &file_fsm_logpb_log_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7655,7 +7846,7 @@ func (x *SessionSubscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionSubscription.ProtoReflect.Descriptor instead.
 func (*SessionSubscription) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{79}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SessionSubscription) GetSubscription() *Subscription {
@@ -7734,7 +7925,7 @@ type Replay struct {
 
 func (x *Replay) Reset() {
 	*x = Replay{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[80]
+	mi := &file_fsm_logpb_log_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7746,7 +7937,7 @@ func (x *Replay) String() string {
 func (*Replay) ProtoMessage() {}
 
 func (x *Replay) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[80]
+	mi := &file_fsm_logpb_log_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7759,7 +7950,7 @@ func (x *Replay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replay.ProtoReflect.Descriptor instead.
 func (*Replay) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{80}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Replay) GetAt() uint64 {
@@ -7810,7 +8001,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[81]
+	mi := &file_fsm_logpb_log_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7822,7 +8013,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[81]
+	mi := &file_fsm_logpb_log_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7835,7 +8026,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{81}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *User) GetName() string {
@@ -7983,7 +8174,7 @@ type Password struct {
 
 func (x *Password) Reset() {
 	*x = Password{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[82]
+	mi := &file_fsm_logpb_log_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7995,7 +8186,7 @@ func (x *Password) String() string {
 func (*Password) ProtoMessage() {}
 
 func (x *Password) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[82]
+	mi := &file_fsm_logpb_log_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8008,7 +8199,7 @@ func (x *Password) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Password.ProtoReflect.Descriptor instead.
 func (*Password) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{82}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Password) GetHash() string {
@@ -8053,7 +8244,7 @@ type Ban struct {
 
 func (x *Ban) Reset() {
 	*x = Ban{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[83]
+	mi := &file_fsm_logpb_log_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8065,7 +8256,7 @@ func (x *Ban) String() string {
 func (*Ban) ProtoMessage() {}
 
 func (x *Ban) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[83]
+	mi := &file_fsm_logpb_log_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8078,7 +8269,7 @@ func (x *Ban) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ban.ProtoReflect.Descriptor instead.
 func (*Ban) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{83}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Ban) GetKind() string {
@@ -8139,7 +8330,7 @@ type Audit struct {
 
 func (x *Audit) Reset() {
 	*x = Audit{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[84]
+	mi := &file_fsm_logpb_log_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8151,7 +8342,7 @@ func (x *Audit) String() string {
 func (*Audit) ProtoMessage() {}
 
 func (x *Audit) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[84]
+	mi := &file_fsm_logpb_log_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8164,7 +8355,7 @@ func (x *Audit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Audit.ProtoReflect.Descriptor instead.
 func (*Audit) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{84}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Audit) GetPos() uint64 {
@@ -8222,7 +8413,7 @@ type AclVersion struct {
 
 func (x *AclVersion) Reset() {
 	*x = AclVersion{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[85]
+	mi := &file_fsm_logpb_log_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8234,7 +8425,7 @@ func (x *AclVersion) String() string {
 func (*AclVersion) ProtoMessage() {}
 
 func (x *AclVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[85]
+	mi := &file_fsm_logpb_log_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8247,7 +8438,7 @@ func (x *AclVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclVersion.ProtoReflect.Descriptor instead.
 func (*AclVersion) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{85}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *AclVersion) GetVersion() uint64 {
@@ -8289,7 +8480,7 @@ type AclChange struct {
 
 func (x *AclChange) Reset() {
 	*x = AclChange{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[86]
+	mi := &file_fsm_logpb_log_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8301,7 +8492,7 @@ func (x *AclChange) String() string {
 func (*AclChange) ProtoMessage() {}
 
 func (x *AclChange) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[86]
+	mi := &file_fsm_logpb_log_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8314,7 +8505,7 @@ func (x *AclChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclChange.ProtoReflect.Descriptor instead.
 func (*AclChange) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{86}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *AclChange) GetSubject() string {
@@ -8348,7 +8539,7 @@ type Acl struct {
 
 func (x *Acl) Reset() {
 	*x = Acl{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[87]
+	mi := &file_fsm_logpb_log_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8360,7 +8551,7 @@ func (x *Acl) String() string {
 func (*Acl) ProtoMessage() {}
 
 func (x *Acl) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[87]
+	mi := &file_fsm_logpb_log_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8373,7 +8564,7 @@ func (x *Acl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acl.ProtoReflect.Descriptor instead.
 func (*Acl) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{87}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Acl) GetSubject() string {
@@ -8406,7 +8597,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[88]
+	mi := &file_fsm_logpb_log_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8418,7 +8609,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[88]
+	mi := &file_fsm_logpb_log_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8431,7 +8622,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{88}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Token) GetId() string {
@@ -8506,7 +8697,7 @@ type ApiToken struct {
 
 func (x *ApiToken) Reset() {
 	*x = ApiToken{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[89]
+	mi := &file_fsm_logpb_log_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8518,7 +8709,7 @@ func (x *ApiToken) String() string {
 func (*ApiToken) ProtoMessage() {}
 
 func (x *ApiToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[89]
+	mi := &file_fsm_logpb_log_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8531,7 +8722,7 @@ func (x *ApiToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiToken.ProtoReflect.Descriptor instead.
 func (*ApiToken) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{89}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ApiToken) GetId() string {
@@ -8616,7 +8807,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[90]
+	mi := &file_fsm_logpb_log_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8628,7 +8819,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[90]
+	mi := &file_fsm_logpb_log_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8641,7 +8832,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{90}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Member) GetNode() string {
@@ -8772,7 +8963,7 @@ type Cert struct {
 
 func (x *Cert) Reset() {
 	*x = Cert{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[91]
+	mi := &file_fsm_logpb_log_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8784,7 +8975,7 @@ func (x *Cert) String() string {
 func (*Cert) ProtoMessage() {}
 
 func (x *Cert) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[91]
+	mi := &file_fsm_logpb_log_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8797,7 +8988,7 @@ func (x *Cert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cert.ProtoReflect.Descriptor instead.
 func (*Cert) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{91}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Cert) GetSerial() string {
@@ -8868,7 +9059,7 @@ type NameRevocation struct {
 
 func (x *NameRevocation) Reset() {
 	*x = NameRevocation{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[92]
+	mi := &file_fsm_logpb_log_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8880,7 +9071,7 @@ func (x *NameRevocation) String() string {
 func (*NameRevocation) ProtoMessage() {}
 
 func (x *NameRevocation) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[92]
+	mi := &file_fsm_logpb_log_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8893,7 +9084,7 @@ func (x *NameRevocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameRevocation.ProtoReflect.Descriptor instead.
 func (*NameRevocation) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{92}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *NameRevocation) GetAt() int64 {
@@ -8926,7 +9117,7 @@ type Connector struct {
 
 func (x *Connector) Reset() {
 	*x = Connector{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[93]
+	mi := &file_fsm_logpb_log_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8938,7 +9129,7 @@ func (x *Connector) String() string {
 func (*Connector) ProtoMessage() {}
 
 func (x *Connector) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[93]
+	mi := &file_fsm_logpb_log_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8951,7 +9142,7 @@ func (x *Connector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Connector.ProtoReflect.Descriptor instead.
 func (*Connector) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{93}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Connector) GetPut() *ConnectorPut {
@@ -9013,7 +9204,7 @@ type FormerSpec struct {
 
 func (x *FormerSpec) Reset() {
 	*x = FormerSpec{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[94]
+	mi := &file_fsm_logpb_log_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9025,7 +9216,7 @@ func (x *FormerSpec) String() string {
 func (*FormerSpec) ProtoMessage() {}
 
 func (x *FormerSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[94]
+	mi := &file_fsm_logpb_log_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9038,7 +9229,7 @@ func (x *FormerSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerSpec.ProtoReflect.Descriptor instead.
 func (*FormerSpec) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{94}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *FormerSpec) GetSpec() []byte {
@@ -9082,7 +9273,7 @@ type Ledger struct {
 
 func (x *Ledger) Reset() {
 	*x = Ledger{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[95]
+	mi := &file_fsm_logpb_log_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9094,7 +9285,7 @@ func (x *Ledger) String() string {
 func (*Ledger) ProtoMessage() {}
 
 func (x *Ledger) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[95]
+	mi := &file_fsm_logpb_log_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9107,7 +9298,7 @@ func (x *Ledger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ledger.ProtoReflect.Descriptor instead.
 func (*Ledger) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{95}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Ledger) GetFrom() uint64 {
@@ -9237,7 +9428,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x1f\n" +
 	"\valive_until\x18\x03 \x01(\x04R\n" +
-	"aliveUntil\"\x9c \n" +
+	"aliveUntil\"\xad!\n" +
 	"\x04Item\x125\n" +
 	"\apublish\x18\x01 \x01(\v2\x19.mqcluster.log.v1.PublishH\x00R\apublish\x12/\n" +
 	"\x05claim\x18\x02 \x01(\v2\x17.mqcluster.log.v1.ClaimH\x00R\x05claim\x125\n" +
@@ -9268,7 +9459,9 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"sessionEnd\x12,\n" +
 	"\x04trim\x18\x1f \x01(\v2\x16.mqcluster.log.v1.TrimH\x00R\x04trim\x12?\n" +
 	"\vsession_put\x18  \x01(\v2\x1c.mqcluster.log.v1.SessionPutH\x00R\n" +
-	"sessionPut\x123\n" +
+	"sessionPut\x12B\n" +
+	"\fsessions_end\x18F \x01(\v2\x1d.mqcluster.log.v1.SessionsEndH\x00R\vsessionsEnd\x12K\n" +
+	"\x0fretained_delete\x18G \x01(\v2 .mqcluster.log.v1.RetainedDeleteH\x00R\x0eretainedDelete\x123\n" +
 	"\aban_put\x18& \x01(\v2\x18.mqcluster.log.v1.BanPutH\x00R\x06banPut\x12<\n" +
 	"\n" +
 	"ban_remove\x18' \x01(\v2\x1b.mqcluster.log.v1.BanRemoveH\x00R\tbanRemove\x129\n" +
@@ -9692,7 +9885,16 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\vdisconnects\x18\v \x01(\rR\vdisconnects\"$\n" +
 	"\n" +
 	"SessionEnd\x12\x16\n" +
-	"\x06client\x18\x01 \x01(\tR\x06client\"\xe8\x02\n" +
+	"\x06client\x18\x01 \x01(\tR\x06client\"T\n" +
+	"\vSessionsEnd\x12\x18\n" +
+	"\aclients\x18\x01 \x03(\tR\aclients\x12\x12\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\x12\x17\n" +
+	"\aaway_ms\x18\x03 \x01(\x03R\x06awayMs\"O\n" +
+	"\x0eRetainedDelete\x12=\n" +
+	"\bmessages\x18\x01 \x03(\v2!.mqcluster.log.v1.RetainedVersionR\bmessages\"9\n" +
+	"\x0fRetainedVersion\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x10\n" +
+	"\x03pos\x18\x02 \x01(\x04R\x03pos\"\xe8\x02\n" +
 	"\n" +
 	"SessionPut\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x12\n" +
@@ -10052,7 +10254,7 @@ func file_fsm_logpb_log_proto_rawDescGZIP() []byte {
 	return file_fsm_logpb_log_proto_rawDescData
 }
 
-var file_fsm_logpb_log_proto_msgTypes = make([]protoimpl.MessageInfo, 98)
+var file_fsm_logpb_log_proto_msgTypes = make([]protoimpl.MessageInfo, 101)
 var file_fsm_logpb_log_proto_goTypes = []any{
 	(*Entry)(nil),               // 0: mqcluster.log.v1.Entry
 	(*Packs)(nil),               // 1: mqcluster.log.v1.Packs
@@ -10113,72 +10315,75 @@ var file_fsm_logpb_log_proto_goTypes = []any{
 	(*ShareSettle)(nil),         // 56: mqcluster.log.v1.ShareSettle
 	(*Failure)(nil),             // 57: mqcluster.log.v1.Failure
 	(*SessionEnd)(nil),          // 58: mqcluster.log.v1.SessionEnd
-	(*SessionPut)(nil),          // 59: mqcluster.log.v1.SessionPut
-	(*Deposit)(nil),             // 60: mqcluster.log.v1.Deposit
-	(*ApiTokenPut)(nil),         // 61: mqcluster.log.v1.ApiTokenPut
-	(*ApiTokenRemove)(nil),      // 62: mqcluster.log.v1.ApiTokenRemove
-	(*Login)(nil),               // 63: mqcluster.log.v1.Login
-	(*LoginRenew)(nil),          // 64: mqcluster.log.v1.LoginRenew
-	(*AdminPublish)(nil),        // 65: mqcluster.log.v1.AdminPublish
-	(*ConnectorPut)(nil),        // 66: mqcluster.log.v1.ConnectorPut
-	(*ConnectorRemove)(nil),     // 67: mqcluster.log.v1.ConnectorRemove
-	(*ConnectorNote)(nil),       // 68: mqcluster.log.v1.ConnectorNote
-	(*Settlement)(nil),          // 69: mqcluster.log.v1.Settlement
-	(*Rejection)(nil),           // 70: mqcluster.log.v1.Rejection
-	(*Retry)(nil),               // 71: mqcluster.log.v1.Retry
-	(*Remote)(nil),              // 72: mqcluster.log.v1.Remote
-	(*Trim)(nil),                // 73: mqcluster.log.v1.Trim
-	(*SessionTrim)(nil),         // 74: mqcluster.log.v1.SessionTrim
-	(*Message)(nil),             // 75: mqcluster.log.v1.Message
-	(*Session)(nil),             // 76: mqcluster.log.v1.Session
-	(*Former)(nil),              // 77: mqcluster.log.v1.Former
-	(*Span)(nil),                // 78: mqcluster.log.v1.Span
-	(*SessionSubscription)(nil), // 79: mqcluster.log.v1.SessionSubscription
-	(*Replay)(nil),              // 80: mqcluster.log.v1.Replay
-	(*User)(nil),                // 81: mqcluster.log.v1.User
-	(*Password)(nil),            // 82: mqcluster.log.v1.Password
-	(*Ban)(nil),                 // 83: mqcluster.log.v1.Ban
-	(*Audit)(nil),               // 84: mqcluster.log.v1.Audit
-	(*AclVersion)(nil),          // 85: mqcluster.log.v1.AclVersion
-	(*AclChange)(nil),           // 86: mqcluster.log.v1.AclChange
-	(*Acl)(nil),                 // 87: mqcluster.log.v1.Acl
-	(*Token)(nil),               // 88: mqcluster.log.v1.Token
-	(*ApiToken)(nil),            // 89: mqcluster.log.v1.ApiToken
-	(*Member)(nil),              // 90: mqcluster.log.v1.Member
-	(*Cert)(nil),                // 91: mqcluster.log.v1.Cert
-	(*NameRevocation)(nil),      // 92: mqcluster.log.v1.NameRevocation
-	(*Connector)(nil),           // 93: mqcluster.log.v1.Connector
-	(*FormerSpec)(nil),          // 94: mqcluster.log.v1.FormerSpec
-	(*Ledger)(nil),              // 95: mqcluster.log.v1.Ledger
-	nil,                         // 96: mqcluster.log.v1.AuditPut.ArgsEntry
-	nil,                         // 97: mqcluster.log.v1.Audit.ArgsEntry
-	(*DelayedPut)(nil),          // 98: mqcluster.log.v1.DelayedPut
-	(*DelayedCancel)(nil),       // 99: mqcluster.log.v1.DelayedCancel
-	(*HistoryPut)(nil),          // 100: mqcluster.log.v1.HistoryPut
-	(*HistoryRemove)(nil),       // 101: mqcluster.log.v1.HistoryRemove
-	(*HistorySeal)(nil),         // 102: mqcluster.log.v1.HistorySeal
-	(*HistoryTrim)(nil),         // 103: mqcluster.log.v1.HistoryTrim
-	(*HistoryGap)(nil),          // 104: mqcluster.log.v1.HistoryGap
-	(*HistoryForget)(nil),       // 105: mqcluster.log.v1.HistoryForget
-	(*DeviceForget)(nil),        // 106: mqcluster.log.v1.DeviceForget
-	(*DeviceKeep)(nil),          // 107: mqcluster.log.v1.DeviceKeep
-	(*AlarmPut)(nil),            // 108: mqcluster.log.v1.AlarmPut
-	(*AlarmAck)(nil),            // 109: mqcluster.log.v1.AlarmAck
-	(*AlarmNotified)(nil),       // 110: mqcluster.log.v1.AlarmNotified
-	(*AlarmOptionsEdit)(nil),    // 111: mqcluster.log.v1.AlarmOptionsEdit
-	(*TenantPut)(nil),           // 112: mqcluster.log.v1.TenantPut
-	(*TenantSuspend)(nil),       // 113: mqcluster.log.v1.TenantSuspend
-	(*TenantRemove)(nil),        // 114: mqcluster.log.v1.TenantRemove
-	(*TenantMove)(nil),          // 115: mqcluster.log.v1.TenantMove
-	(*TenantUsage)(nil),         // 116: mqcluster.log.v1.TenantUsage
-	(*PresentedCert)(nil),       // 117: mqcluster.log.v1.PresentedCert
-	(*PlaybackProgress)(nil),    // 118: mqcluster.log.v1.PlaybackProgress
-	(*ReceiptReport)(nil),       // 119: mqcluster.log.v1.ReceiptReport
-	(*Playback)(nil),            // 120: mqcluster.log.v1.Playback
-	(*ReceiptNote)(nil),         // 121: mqcluster.log.v1.ReceiptNote
-	(*Alarm)(nil),               // 122: mqcluster.log.v1.Alarm
-	(*Backfill)(nil),            // 123: mqcluster.log.v1.Backfill
-	(*ReceiptConnection)(nil),   // 124: mqcluster.log.v1.ReceiptConnection
+	(*SessionsEnd)(nil),         // 59: mqcluster.log.v1.SessionsEnd
+	(*RetainedDelete)(nil),      // 60: mqcluster.log.v1.RetainedDelete
+	(*RetainedVersion)(nil),     // 61: mqcluster.log.v1.RetainedVersion
+	(*SessionPut)(nil),          // 62: mqcluster.log.v1.SessionPut
+	(*Deposit)(nil),             // 63: mqcluster.log.v1.Deposit
+	(*ApiTokenPut)(nil),         // 64: mqcluster.log.v1.ApiTokenPut
+	(*ApiTokenRemove)(nil),      // 65: mqcluster.log.v1.ApiTokenRemove
+	(*Login)(nil),               // 66: mqcluster.log.v1.Login
+	(*LoginRenew)(nil),          // 67: mqcluster.log.v1.LoginRenew
+	(*AdminPublish)(nil),        // 68: mqcluster.log.v1.AdminPublish
+	(*ConnectorPut)(nil),        // 69: mqcluster.log.v1.ConnectorPut
+	(*ConnectorRemove)(nil),     // 70: mqcluster.log.v1.ConnectorRemove
+	(*ConnectorNote)(nil),       // 71: mqcluster.log.v1.ConnectorNote
+	(*Settlement)(nil),          // 72: mqcluster.log.v1.Settlement
+	(*Rejection)(nil),           // 73: mqcluster.log.v1.Rejection
+	(*Retry)(nil),               // 74: mqcluster.log.v1.Retry
+	(*Remote)(nil),              // 75: mqcluster.log.v1.Remote
+	(*Trim)(nil),                // 76: mqcluster.log.v1.Trim
+	(*SessionTrim)(nil),         // 77: mqcluster.log.v1.SessionTrim
+	(*Message)(nil),             // 78: mqcluster.log.v1.Message
+	(*Session)(nil),             // 79: mqcluster.log.v1.Session
+	(*Former)(nil),              // 80: mqcluster.log.v1.Former
+	(*Span)(nil),                // 81: mqcluster.log.v1.Span
+	(*SessionSubscription)(nil), // 82: mqcluster.log.v1.SessionSubscription
+	(*Replay)(nil),              // 83: mqcluster.log.v1.Replay
+	(*User)(nil),                // 84: mqcluster.log.v1.User
+	(*Password)(nil),            // 85: mqcluster.log.v1.Password
+	(*Ban)(nil),                 // 86: mqcluster.log.v1.Ban
+	(*Audit)(nil),               // 87: mqcluster.log.v1.Audit
+	(*AclVersion)(nil),          // 88: mqcluster.log.v1.AclVersion
+	(*AclChange)(nil),           // 89: mqcluster.log.v1.AclChange
+	(*Acl)(nil),                 // 90: mqcluster.log.v1.Acl
+	(*Token)(nil),               // 91: mqcluster.log.v1.Token
+	(*ApiToken)(nil),            // 92: mqcluster.log.v1.ApiToken
+	(*Member)(nil),              // 93: mqcluster.log.v1.Member
+	(*Cert)(nil),                // 94: mqcluster.log.v1.Cert
+	(*NameRevocation)(nil),      // 95: mqcluster.log.v1.NameRevocation
+	(*Connector)(nil),           // 96: mqcluster.log.v1.Connector
+	(*FormerSpec)(nil),          // 97: mqcluster.log.v1.FormerSpec
+	(*Ledger)(nil),              // 98: mqcluster.log.v1.Ledger
+	nil,                         // 99: mqcluster.log.v1.AuditPut.ArgsEntry
+	nil,                         // 100: mqcluster.log.v1.Audit.ArgsEntry
+	(*DelayedPut)(nil),          // 101: mqcluster.log.v1.DelayedPut
+	(*DelayedCancel)(nil),       // 102: mqcluster.log.v1.DelayedCancel
+	(*HistoryPut)(nil),          // 103: mqcluster.log.v1.HistoryPut
+	(*HistoryRemove)(nil),       // 104: mqcluster.log.v1.HistoryRemove
+	(*HistorySeal)(nil),         // 105: mqcluster.log.v1.HistorySeal
+	(*HistoryTrim)(nil),         // 106: mqcluster.log.v1.HistoryTrim
+	(*HistoryGap)(nil),          // 107: mqcluster.log.v1.HistoryGap
+	(*HistoryForget)(nil),       // 108: mqcluster.log.v1.HistoryForget
+	(*DeviceForget)(nil),        // 109: mqcluster.log.v1.DeviceForget
+	(*DeviceKeep)(nil),          // 110: mqcluster.log.v1.DeviceKeep
+	(*AlarmPut)(nil),            // 111: mqcluster.log.v1.AlarmPut
+	(*AlarmAck)(nil),            // 112: mqcluster.log.v1.AlarmAck
+	(*AlarmNotified)(nil),       // 113: mqcluster.log.v1.AlarmNotified
+	(*AlarmOptionsEdit)(nil),    // 114: mqcluster.log.v1.AlarmOptionsEdit
+	(*TenantPut)(nil),           // 115: mqcluster.log.v1.TenantPut
+	(*TenantSuspend)(nil),       // 116: mqcluster.log.v1.TenantSuspend
+	(*TenantRemove)(nil),        // 117: mqcluster.log.v1.TenantRemove
+	(*TenantMove)(nil),          // 118: mqcluster.log.v1.TenantMove
+	(*TenantUsage)(nil),         // 119: mqcluster.log.v1.TenantUsage
+	(*PresentedCert)(nil),       // 120: mqcluster.log.v1.PresentedCert
+	(*PlaybackProgress)(nil),    // 121: mqcluster.log.v1.PlaybackProgress
+	(*ReceiptReport)(nil),       // 122: mqcluster.log.v1.ReceiptReport
+	(*Playback)(nil),            // 123: mqcluster.log.v1.Playback
+	(*ReceiptNote)(nil),         // 124: mqcluster.log.v1.ReceiptNote
+	(*Alarm)(nil),               // 125: mqcluster.log.v1.Alarm
+	(*Backfill)(nil),            // 126: mqcluster.log.v1.Backfill
+	(*ReceiptConnection)(nil),   // 127: mqcluster.log.v1.ReceiptConnection
 }
 var file_fsm_logpb_log_proto_depIdxs = []int32{
 	2,   // 0: mqcluster.log.v1.Entry.pack:type_name -> mqcluster.log.v1.Pack
@@ -10210,126 +10415,129 @@ var file_fsm_logpb_log_proto_depIdxs = []int32{
 	50,  // 26: mqcluster.log.v1.Item.cert_put:type_name -> mqcluster.log.v1.CertPut
 	53,  // 27: mqcluster.log.v1.Item.setting_put:type_name -> mqcluster.log.v1.SettingPut
 	58,  // 28: mqcluster.log.v1.Item.session_end:type_name -> mqcluster.log.v1.SessionEnd
-	73,  // 29: mqcluster.log.v1.Item.trim:type_name -> mqcluster.log.v1.Trim
-	59,  // 30: mqcluster.log.v1.Item.session_put:type_name -> mqcluster.log.v1.SessionPut
-	40,  // 31: mqcluster.log.v1.Item.ban_put:type_name -> mqcluster.log.v1.BanPut
-	41,  // 32: mqcluster.log.v1.Item.ban_remove:type_name -> mqcluster.log.v1.BanRemove
-	39,  // 33: mqcluster.log.v1.Item.audit_put:type_name -> mqcluster.log.v1.AuditPut
-	32,  // 34: mqcluster.log.v1.Item.acl_replace:type_name -> mqcluster.log.v1.AclReplace
-	42,  // 35: mqcluster.log.v1.Item.secret_put:type_name -> mqcluster.log.v1.SecretPut
-	61,  // 36: mqcluster.log.v1.Item.api_token_put:type_name -> mqcluster.log.v1.ApiTokenPut
-	62,  // 37: mqcluster.log.v1.Item.api_token_remove:type_name -> mqcluster.log.v1.ApiTokenRemove
-	65,  // 38: mqcluster.log.v1.Item.admin_publish:type_name -> mqcluster.log.v1.AdminPublish
-	66,  // 39: mqcluster.log.v1.Item.connector_put:type_name -> mqcluster.log.v1.ConnectorPut
-	67,  // 40: mqcluster.log.v1.Item.connector_remove:type_name -> mqcluster.log.v1.ConnectorRemove
-	68,  // 41: mqcluster.log.v1.Item.connector_note:type_name -> mqcluster.log.v1.ConnectorNote
-	25,  // 42: mqcluster.log.v1.Item.user_learn:type_name -> mqcluster.log.v1.UserLearn
-	27,  // 43: mqcluster.log.v1.Item.enrol:type_name -> mqcluster.log.v1.Enrol
-	51,  // 44: mqcluster.log.v1.Item.cert_revoke:type_name -> mqcluster.log.v1.CertRevoke
-	33,  // 45: mqcluster.log.v1.Item.apply:type_name -> mqcluster.log.v1.Apply
-	52,  // 46: mqcluster.log.v1.Item.resume:type_name -> mqcluster.log.v1.Resume
-	54,  // 47: mqcluster.log.v1.Item.share_put:type_name -> mqcluster.log.v1.SharePut
-	98,  // 48: mqcluster.log.v1.Item.delayed_put:type_name -> mqcluster.log.v1.DelayedPut
-	99,  // 49: mqcluster.log.v1.Item.delayed_cancel:type_name -> mqcluster.log.v1.DelayedCancel
-	56,  // 50: mqcluster.log.v1.Item.share_settle:type_name -> mqcluster.log.v1.ShareSettle
-	100, // 51: mqcluster.log.v1.Item.history_put:type_name -> mqcluster.log.v1.HistoryPut
-	101, // 52: mqcluster.log.v1.Item.history_remove:type_name -> mqcluster.log.v1.HistoryRemove
-	102, // 53: mqcluster.log.v1.Item.history_seal:type_name -> mqcluster.log.v1.HistorySeal
-	103, // 54: mqcluster.log.v1.Item.history_trim:type_name -> mqcluster.log.v1.HistoryTrim
-	104, // 55: mqcluster.log.v1.Item.history_gap:type_name -> mqcluster.log.v1.HistoryGap
-	105, // 56: mqcluster.log.v1.Item.history_forget:type_name -> mqcluster.log.v1.HistoryForget
-	106, // 57: mqcluster.log.v1.Item.device_forget:type_name -> mqcluster.log.v1.DeviceForget
-	107, // 58: mqcluster.log.v1.Item.device_keep:type_name -> mqcluster.log.v1.DeviceKeep
-	108, // 59: mqcluster.log.v1.Item.alarm_put:type_name -> mqcluster.log.v1.AlarmPut
-	109, // 60: mqcluster.log.v1.Item.alarm_ack:type_name -> mqcluster.log.v1.AlarmAck
-	110, // 61: mqcluster.log.v1.Item.alarm_notified:type_name -> mqcluster.log.v1.AlarmNotified
-	111, // 62: mqcluster.log.v1.Item.alarm_options_edit:type_name -> mqcluster.log.v1.AlarmOptionsEdit
-	64,  // 63: mqcluster.log.v1.Item.login_renew:type_name -> mqcluster.log.v1.LoginRenew
-	112, // 64: mqcluster.log.v1.Item.tenant_put:type_name -> mqcluster.log.v1.TenantPut
-	113, // 65: mqcluster.log.v1.Item.tenant_suspend:type_name -> mqcluster.log.v1.TenantSuspend
-	114, // 66: mqcluster.log.v1.Item.tenant_remove:type_name -> mqcluster.log.v1.TenantRemove
-	115, // 67: mqcluster.log.v1.Item.tenant_move:type_name -> mqcluster.log.v1.TenantMove
-	116, // 68: mqcluster.log.v1.Item.tenant_usage:type_name -> mqcluster.log.v1.TenantUsage
-	38,  // 69: mqcluster.log.v1.Item.by:type_name -> mqcluster.log.v1.By
-	7,   // 70: mqcluster.log.v1.Item.condition:type_name -> mqcluster.log.v1.Condition
-	10,  // 71: mqcluster.log.v1.Will.bearer:type_name -> mqcluster.log.v1.Bearer
-	30,  // 72: mqcluster.log.v1.Bearer.rules:type_name -> mqcluster.log.v1.Rule
-	9,   // 73: mqcluster.log.v1.Claim.will:type_name -> mqcluster.log.v1.Will
-	12,  // 74: mqcluster.log.v1.Claim.ended:type_name -> mqcluster.log.v1.Release
-	117, // 75: mqcluster.log.v1.Claim.cert:type_name -> mqcluster.log.v1.PresentedCert
-	13,  // 76: mqcluster.log.v1.Release.inflight:type_name -> mqcluster.log.v1.Inflight
-	19,  // 77: mqcluster.log.v1.Release.replayed:type_name -> mqcluster.log.v1.Replayed
-	118, // 78: mqcluster.log.v1.Release.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
-	119, // 79: mqcluster.log.v1.Release.receipts:type_name -> mqcluster.log.v1.ReceiptReport
-	120, // 80: mqcluster.log.v1.Subscription.start:type_name -> mqcluster.log.v1.Playback
-	14,  // 81: mqcluster.log.v1.Subscribe.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	18,  // 82: mqcluster.log.v1.Progress.sessions:type_name -> mqcluster.log.v1.SessionProgress
-	19,  // 83: mqcluster.log.v1.SessionProgress.replayed:type_name -> mqcluster.log.v1.Replayed
-	118, // 84: mqcluster.log.v1.SessionProgress.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
-	119, // 85: mqcluster.log.v1.SessionProgress.receipts:type_name -> mqcluster.log.v1.ReceiptReport
-	121, // 86: mqcluster.log.v1.SessionProgress.note:type_name -> mqcluster.log.v1.ReceiptNote
-	22,  // 87: mqcluster.log.v1.Outbound.marks:type_name -> mqcluster.log.v1.Out
-	75,  // 88: mqcluster.log.v1.Out.message:type_name -> mqcluster.log.v1.Message
-	22,  // 89: mqcluster.log.v1.Out.copies:type_name -> mqcluster.log.v1.Out
-	24,  // 90: mqcluster.log.v1.UserPut.quota:type_name -> mqcluster.log.v1.Quota
-	26,  // 91: mqcluster.log.v1.UserLearn.origin:type_name -> mqcluster.log.v1.Origin
-	30,  // 92: mqcluster.log.v1.Origin.rules:type_name -> mqcluster.log.v1.Rule
-	30,  // 93: mqcluster.log.v1.AclPut.rules:type_name -> mqcluster.log.v1.Rule
-	31,  // 94: mqcluster.log.v1.AclReplace.acls:type_name -> mqcluster.log.v1.AclPut
-	37,  // 95: mqcluster.log.v1.Apply.changes:type_name -> mqcluster.log.v1.ObjectChange
-	36,  // 96: mqcluster.log.v1.Apply.file:type_name -> mqcluster.log.v1.AppliedFile
-	35,  // 97: mqcluster.log.v1.ApplyState.owners:type_name -> mqcluster.log.v1.OwnerVersion
-	36,  // 98: mqcluster.log.v1.ApplyState.file:type_name -> mqcluster.log.v1.AppliedFile
-	6,   // 99: mqcluster.log.v1.ObjectChange.items:type_name -> mqcluster.log.v1.Item
-	38,  // 100: mqcluster.log.v1.AuditPut.by:type_name -> mqcluster.log.v1.By
-	96,  // 101: mqcluster.log.v1.AuditPut.args:type_name -> mqcluster.log.v1.AuditPut.ArgsEntry
-	28,  // 102: mqcluster.log.v1.TokenPut.enrolment:type_name -> mqcluster.log.v1.Enrolment
-	122, // 103: mqcluster.log.v1.Resume.notice:type_name -> mqcluster.log.v1.Alarm
-	14,  // 104: mqcluster.log.v1.SessionPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	60,  // 105: mqcluster.log.v1.SessionPut.deposits:type_name -> mqcluster.log.v1.Deposit
-	60,  // 106: mqcluster.log.v1.SessionPut.incoming:type_name -> mqcluster.log.v1.Deposit
-	63,  // 107: mqcluster.log.v1.ApiTokenPut.login:type_name -> mqcluster.log.v1.Login
-	14,  // 108: mqcluster.log.v1.ConnectorPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	72,  // 109: mqcluster.log.v1.ConnectorNote.remote:type_name -> mqcluster.log.v1.Remote
-	65,  // 110: mqcluster.log.v1.ConnectorNote.refused:type_name -> mqcluster.log.v1.AdminPublish
-	69,  // 111: mqcluster.log.v1.ConnectorNote.settlement:type_name -> mqcluster.log.v1.Settlement
-	71,  // 112: mqcluster.log.v1.ConnectorNote.retries:type_name -> mqcluster.log.v1.Retry
-	70,  // 113: mqcluster.log.v1.Settlement.rejected:type_name -> mqcluster.log.v1.Rejection
-	123, // 114: mqcluster.log.v1.Settlement.backfill:type_name -> mqcluster.log.v1.Backfill
-	65,  // 115: mqcluster.log.v1.Rejection.refused:type_name -> mqcluster.log.v1.AdminPublish
-	60,  // 116: mqcluster.log.v1.Retry.message:type_name -> mqcluster.log.v1.Deposit
-	74,  // 117: mqcluster.log.v1.Trim.sessions:type_name -> mqcluster.log.v1.SessionTrim
-	57,  // 118: mqcluster.log.v1.Message.failure:type_name -> mqcluster.log.v1.Failure
-	9,   // 119: mqcluster.log.v1.Session.will:type_name -> mqcluster.log.v1.Will
-	79,  // 120: mqcluster.log.v1.Session.subscriptions:type_name -> mqcluster.log.v1.SessionSubscription
-	13,  // 121: mqcluster.log.v1.Session.inflight:type_name -> mqcluster.log.v1.Inflight
-	78,  // 122: mqcluster.log.v1.Session.zero:type_name -> mqcluster.log.v1.Span
-	124, // 123: mqcluster.log.v1.Session.receipts:type_name -> mqcluster.log.v1.ReceiptConnection
-	57,  // 124: mqcluster.log.v1.Session.failure:type_name -> mqcluster.log.v1.Failure
-	9,   // 125: mqcluster.log.v1.Former.will:type_name -> mqcluster.log.v1.Will
-	14,  // 126: mqcluster.log.v1.SessionSubscription.subscription:type_name -> mqcluster.log.v1.Subscription
-	80,  // 127: mqcluster.log.v1.SessionSubscription.replay:type_name -> mqcluster.log.v1.Replay
-	120, // 128: mqcluster.log.v1.SessionSubscription.playback:type_name -> mqcluster.log.v1.Playback
-	24,  // 129: mqcluster.log.v1.User.quota:type_name -> mqcluster.log.v1.Quota
-	26,  // 130: mqcluster.log.v1.User.origin:type_name -> mqcluster.log.v1.Origin
-	82,  // 131: mqcluster.log.v1.User.passwords:type_name -> mqcluster.log.v1.Password
-	38,  // 132: mqcluster.log.v1.Audit.by:type_name -> mqcluster.log.v1.By
-	97,  // 133: mqcluster.log.v1.Audit.args:type_name -> mqcluster.log.v1.Audit.ArgsEntry
-	86,  // 134: mqcluster.log.v1.AclVersion.changes:type_name -> mqcluster.log.v1.AclChange
-	30,  // 135: mqcluster.log.v1.AclChange.before:type_name -> mqcluster.log.v1.Rule
-	30,  // 136: mqcluster.log.v1.AclChange.after:type_name -> mqcluster.log.v1.Rule
-	30,  // 137: mqcluster.log.v1.Acl.rules:type_name -> mqcluster.log.v1.Rule
-	28,  // 138: mqcluster.log.v1.Token.enrolment:type_name -> mqcluster.log.v1.Enrolment
-	63,  // 139: mqcluster.log.v1.ApiToken.login:type_name -> mqcluster.log.v1.Login
-	66,  // 140: mqcluster.log.v1.Connector.put:type_name -> mqcluster.log.v1.ConnectorPut
-	72,  // 141: mqcluster.log.v1.Connector.remote:type_name -> mqcluster.log.v1.Remote
-	94,  // 142: mqcluster.log.v1.Connector.formers:type_name -> mqcluster.log.v1.FormerSpec
-	123, // 143: mqcluster.log.v1.Connector.backfill:type_name -> mqcluster.log.v1.Backfill
-	144, // [144:144] is the sub-list for method output_type
-	144, // [144:144] is the sub-list for method input_type
-	144, // [144:144] is the sub-list for extension type_name
-	144, // [144:144] is the sub-list for extension extendee
-	0,   // [0:144] is the sub-list for field type_name
+	76,  // 29: mqcluster.log.v1.Item.trim:type_name -> mqcluster.log.v1.Trim
+	62,  // 30: mqcluster.log.v1.Item.session_put:type_name -> mqcluster.log.v1.SessionPut
+	59,  // 31: mqcluster.log.v1.Item.sessions_end:type_name -> mqcluster.log.v1.SessionsEnd
+	60,  // 32: mqcluster.log.v1.Item.retained_delete:type_name -> mqcluster.log.v1.RetainedDelete
+	40,  // 33: mqcluster.log.v1.Item.ban_put:type_name -> mqcluster.log.v1.BanPut
+	41,  // 34: mqcluster.log.v1.Item.ban_remove:type_name -> mqcluster.log.v1.BanRemove
+	39,  // 35: mqcluster.log.v1.Item.audit_put:type_name -> mqcluster.log.v1.AuditPut
+	32,  // 36: mqcluster.log.v1.Item.acl_replace:type_name -> mqcluster.log.v1.AclReplace
+	42,  // 37: mqcluster.log.v1.Item.secret_put:type_name -> mqcluster.log.v1.SecretPut
+	64,  // 38: mqcluster.log.v1.Item.api_token_put:type_name -> mqcluster.log.v1.ApiTokenPut
+	65,  // 39: mqcluster.log.v1.Item.api_token_remove:type_name -> mqcluster.log.v1.ApiTokenRemove
+	68,  // 40: mqcluster.log.v1.Item.admin_publish:type_name -> mqcluster.log.v1.AdminPublish
+	69,  // 41: mqcluster.log.v1.Item.connector_put:type_name -> mqcluster.log.v1.ConnectorPut
+	70,  // 42: mqcluster.log.v1.Item.connector_remove:type_name -> mqcluster.log.v1.ConnectorRemove
+	71,  // 43: mqcluster.log.v1.Item.connector_note:type_name -> mqcluster.log.v1.ConnectorNote
+	25,  // 44: mqcluster.log.v1.Item.user_learn:type_name -> mqcluster.log.v1.UserLearn
+	27,  // 45: mqcluster.log.v1.Item.enrol:type_name -> mqcluster.log.v1.Enrol
+	51,  // 46: mqcluster.log.v1.Item.cert_revoke:type_name -> mqcluster.log.v1.CertRevoke
+	33,  // 47: mqcluster.log.v1.Item.apply:type_name -> mqcluster.log.v1.Apply
+	52,  // 48: mqcluster.log.v1.Item.resume:type_name -> mqcluster.log.v1.Resume
+	54,  // 49: mqcluster.log.v1.Item.share_put:type_name -> mqcluster.log.v1.SharePut
+	101, // 50: mqcluster.log.v1.Item.delayed_put:type_name -> mqcluster.log.v1.DelayedPut
+	102, // 51: mqcluster.log.v1.Item.delayed_cancel:type_name -> mqcluster.log.v1.DelayedCancel
+	56,  // 52: mqcluster.log.v1.Item.share_settle:type_name -> mqcluster.log.v1.ShareSettle
+	103, // 53: mqcluster.log.v1.Item.history_put:type_name -> mqcluster.log.v1.HistoryPut
+	104, // 54: mqcluster.log.v1.Item.history_remove:type_name -> mqcluster.log.v1.HistoryRemove
+	105, // 55: mqcluster.log.v1.Item.history_seal:type_name -> mqcluster.log.v1.HistorySeal
+	106, // 56: mqcluster.log.v1.Item.history_trim:type_name -> mqcluster.log.v1.HistoryTrim
+	107, // 57: mqcluster.log.v1.Item.history_gap:type_name -> mqcluster.log.v1.HistoryGap
+	108, // 58: mqcluster.log.v1.Item.history_forget:type_name -> mqcluster.log.v1.HistoryForget
+	109, // 59: mqcluster.log.v1.Item.device_forget:type_name -> mqcluster.log.v1.DeviceForget
+	110, // 60: mqcluster.log.v1.Item.device_keep:type_name -> mqcluster.log.v1.DeviceKeep
+	111, // 61: mqcluster.log.v1.Item.alarm_put:type_name -> mqcluster.log.v1.AlarmPut
+	112, // 62: mqcluster.log.v1.Item.alarm_ack:type_name -> mqcluster.log.v1.AlarmAck
+	113, // 63: mqcluster.log.v1.Item.alarm_notified:type_name -> mqcluster.log.v1.AlarmNotified
+	114, // 64: mqcluster.log.v1.Item.alarm_options_edit:type_name -> mqcluster.log.v1.AlarmOptionsEdit
+	67,  // 65: mqcluster.log.v1.Item.login_renew:type_name -> mqcluster.log.v1.LoginRenew
+	115, // 66: mqcluster.log.v1.Item.tenant_put:type_name -> mqcluster.log.v1.TenantPut
+	116, // 67: mqcluster.log.v1.Item.tenant_suspend:type_name -> mqcluster.log.v1.TenantSuspend
+	117, // 68: mqcluster.log.v1.Item.tenant_remove:type_name -> mqcluster.log.v1.TenantRemove
+	118, // 69: mqcluster.log.v1.Item.tenant_move:type_name -> mqcluster.log.v1.TenantMove
+	119, // 70: mqcluster.log.v1.Item.tenant_usage:type_name -> mqcluster.log.v1.TenantUsage
+	38,  // 71: mqcluster.log.v1.Item.by:type_name -> mqcluster.log.v1.By
+	7,   // 72: mqcluster.log.v1.Item.condition:type_name -> mqcluster.log.v1.Condition
+	10,  // 73: mqcluster.log.v1.Will.bearer:type_name -> mqcluster.log.v1.Bearer
+	30,  // 74: mqcluster.log.v1.Bearer.rules:type_name -> mqcluster.log.v1.Rule
+	9,   // 75: mqcluster.log.v1.Claim.will:type_name -> mqcluster.log.v1.Will
+	12,  // 76: mqcluster.log.v1.Claim.ended:type_name -> mqcluster.log.v1.Release
+	120, // 77: mqcluster.log.v1.Claim.cert:type_name -> mqcluster.log.v1.PresentedCert
+	13,  // 78: mqcluster.log.v1.Release.inflight:type_name -> mqcluster.log.v1.Inflight
+	19,  // 79: mqcluster.log.v1.Release.replayed:type_name -> mqcluster.log.v1.Replayed
+	121, // 80: mqcluster.log.v1.Release.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
+	122, // 81: mqcluster.log.v1.Release.receipts:type_name -> mqcluster.log.v1.ReceiptReport
+	123, // 82: mqcluster.log.v1.Subscription.start:type_name -> mqcluster.log.v1.Playback
+	14,  // 83: mqcluster.log.v1.Subscribe.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	18,  // 84: mqcluster.log.v1.Progress.sessions:type_name -> mqcluster.log.v1.SessionProgress
+	19,  // 85: mqcluster.log.v1.SessionProgress.replayed:type_name -> mqcluster.log.v1.Replayed
+	121, // 86: mqcluster.log.v1.SessionProgress.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
+	122, // 87: mqcluster.log.v1.SessionProgress.receipts:type_name -> mqcluster.log.v1.ReceiptReport
+	124, // 88: mqcluster.log.v1.SessionProgress.note:type_name -> mqcluster.log.v1.ReceiptNote
+	22,  // 89: mqcluster.log.v1.Outbound.marks:type_name -> mqcluster.log.v1.Out
+	78,  // 90: mqcluster.log.v1.Out.message:type_name -> mqcluster.log.v1.Message
+	22,  // 91: mqcluster.log.v1.Out.copies:type_name -> mqcluster.log.v1.Out
+	24,  // 92: mqcluster.log.v1.UserPut.quota:type_name -> mqcluster.log.v1.Quota
+	26,  // 93: mqcluster.log.v1.UserLearn.origin:type_name -> mqcluster.log.v1.Origin
+	30,  // 94: mqcluster.log.v1.Origin.rules:type_name -> mqcluster.log.v1.Rule
+	30,  // 95: mqcluster.log.v1.AclPut.rules:type_name -> mqcluster.log.v1.Rule
+	31,  // 96: mqcluster.log.v1.AclReplace.acls:type_name -> mqcluster.log.v1.AclPut
+	37,  // 97: mqcluster.log.v1.Apply.changes:type_name -> mqcluster.log.v1.ObjectChange
+	36,  // 98: mqcluster.log.v1.Apply.file:type_name -> mqcluster.log.v1.AppliedFile
+	35,  // 99: mqcluster.log.v1.ApplyState.owners:type_name -> mqcluster.log.v1.OwnerVersion
+	36,  // 100: mqcluster.log.v1.ApplyState.file:type_name -> mqcluster.log.v1.AppliedFile
+	6,   // 101: mqcluster.log.v1.ObjectChange.items:type_name -> mqcluster.log.v1.Item
+	38,  // 102: mqcluster.log.v1.AuditPut.by:type_name -> mqcluster.log.v1.By
+	99,  // 103: mqcluster.log.v1.AuditPut.args:type_name -> mqcluster.log.v1.AuditPut.ArgsEntry
+	28,  // 104: mqcluster.log.v1.TokenPut.enrolment:type_name -> mqcluster.log.v1.Enrolment
+	125, // 105: mqcluster.log.v1.Resume.notice:type_name -> mqcluster.log.v1.Alarm
+	61,  // 106: mqcluster.log.v1.RetainedDelete.messages:type_name -> mqcluster.log.v1.RetainedVersion
+	14,  // 107: mqcluster.log.v1.SessionPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	63,  // 108: mqcluster.log.v1.SessionPut.deposits:type_name -> mqcluster.log.v1.Deposit
+	63,  // 109: mqcluster.log.v1.SessionPut.incoming:type_name -> mqcluster.log.v1.Deposit
+	66,  // 110: mqcluster.log.v1.ApiTokenPut.login:type_name -> mqcluster.log.v1.Login
+	14,  // 111: mqcluster.log.v1.ConnectorPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	75,  // 112: mqcluster.log.v1.ConnectorNote.remote:type_name -> mqcluster.log.v1.Remote
+	68,  // 113: mqcluster.log.v1.ConnectorNote.refused:type_name -> mqcluster.log.v1.AdminPublish
+	72,  // 114: mqcluster.log.v1.ConnectorNote.settlement:type_name -> mqcluster.log.v1.Settlement
+	74,  // 115: mqcluster.log.v1.ConnectorNote.retries:type_name -> mqcluster.log.v1.Retry
+	73,  // 116: mqcluster.log.v1.Settlement.rejected:type_name -> mqcluster.log.v1.Rejection
+	126, // 117: mqcluster.log.v1.Settlement.backfill:type_name -> mqcluster.log.v1.Backfill
+	68,  // 118: mqcluster.log.v1.Rejection.refused:type_name -> mqcluster.log.v1.AdminPublish
+	63,  // 119: mqcluster.log.v1.Retry.message:type_name -> mqcluster.log.v1.Deposit
+	77,  // 120: mqcluster.log.v1.Trim.sessions:type_name -> mqcluster.log.v1.SessionTrim
+	57,  // 121: mqcluster.log.v1.Message.failure:type_name -> mqcluster.log.v1.Failure
+	9,   // 122: mqcluster.log.v1.Session.will:type_name -> mqcluster.log.v1.Will
+	82,  // 123: mqcluster.log.v1.Session.subscriptions:type_name -> mqcluster.log.v1.SessionSubscription
+	13,  // 124: mqcluster.log.v1.Session.inflight:type_name -> mqcluster.log.v1.Inflight
+	81,  // 125: mqcluster.log.v1.Session.zero:type_name -> mqcluster.log.v1.Span
+	127, // 126: mqcluster.log.v1.Session.receipts:type_name -> mqcluster.log.v1.ReceiptConnection
+	57,  // 127: mqcluster.log.v1.Session.failure:type_name -> mqcluster.log.v1.Failure
+	9,   // 128: mqcluster.log.v1.Former.will:type_name -> mqcluster.log.v1.Will
+	14,  // 129: mqcluster.log.v1.SessionSubscription.subscription:type_name -> mqcluster.log.v1.Subscription
+	83,  // 130: mqcluster.log.v1.SessionSubscription.replay:type_name -> mqcluster.log.v1.Replay
+	123, // 131: mqcluster.log.v1.SessionSubscription.playback:type_name -> mqcluster.log.v1.Playback
+	24,  // 132: mqcluster.log.v1.User.quota:type_name -> mqcluster.log.v1.Quota
+	26,  // 133: mqcluster.log.v1.User.origin:type_name -> mqcluster.log.v1.Origin
+	85,  // 134: mqcluster.log.v1.User.passwords:type_name -> mqcluster.log.v1.Password
+	38,  // 135: mqcluster.log.v1.Audit.by:type_name -> mqcluster.log.v1.By
+	100, // 136: mqcluster.log.v1.Audit.args:type_name -> mqcluster.log.v1.Audit.ArgsEntry
+	89,  // 137: mqcluster.log.v1.AclVersion.changes:type_name -> mqcluster.log.v1.AclChange
+	30,  // 138: mqcluster.log.v1.AclChange.before:type_name -> mqcluster.log.v1.Rule
+	30,  // 139: mqcluster.log.v1.AclChange.after:type_name -> mqcluster.log.v1.Rule
+	30,  // 140: mqcluster.log.v1.Acl.rules:type_name -> mqcluster.log.v1.Rule
+	28,  // 141: mqcluster.log.v1.Token.enrolment:type_name -> mqcluster.log.v1.Enrolment
+	66,  // 142: mqcluster.log.v1.ApiToken.login:type_name -> mqcluster.log.v1.Login
+	69,  // 143: mqcluster.log.v1.Connector.put:type_name -> mqcluster.log.v1.ConnectorPut
+	75,  // 144: mqcluster.log.v1.Connector.remote:type_name -> mqcluster.log.v1.Remote
+	97,  // 145: mqcluster.log.v1.Connector.formers:type_name -> mqcluster.log.v1.FormerSpec
+	126, // 146: mqcluster.log.v1.Connector.backfill:type_name -> mqcluster.log.v1.Backfill
+	147, // [147:147] is the sub-list for method output_type
+	147, // [147:147] is the sub-list for method input_type
+	147, // [147:147] is the sub-list for extension type_name
+	147, // [147:147] is the sub-list for extension extendee
+	0,   // [0:147] is the sub-list for field type_name
 }
 
 func init() { file_fsm_logpb_log_proto_init() }
@@ -10377,6 +10585,8 @@ func file_fsm_logpb_log_proto_init() {
 		(*Item_SessionEnd)(nil),
 		(*Item_Trim)(nil),
 		(*Item_SessionPut)(nil),
+		(*Item_SessionsEnd)(nil),
+		(*Item_RetainedDelete)(nil),
 		(*Item_BanPut)(nil),
 		(*Item_BanRemove)(nil),
 		(*Item_AuditPut)(nil),
@@ -10423,17 +10633,17 @@ func file_fsm_logpb_log_proto_init() {
 	file_fsm_logpb_log_proto_msgTypes[23].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[25].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[33].OneofWrappers = []any{}
-	file_fsm_logpb_log_proto_msgTypes[60].OneofWrappers = []any{}
-	file_fsm_logpb_log_proto_msgTypes[65].OneofWrappers = []any{}
-	file_fsm_logpb_log_proto_msgTypes[66].OneofWrappers = []any{}
+	file_fsm_logpb_log_proto_msgTypes[63].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[68].OneofWrappers = []any{}
+	file_fsm_logpb_log_proto_msgTypes[69].OneofWrappers = []any{}
+	file_fsm_logpb_log_proto_msgTypes[71].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_logpb_log_proto_rawDesc), len(file_fsm_logpb_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   98,
+			NumMessages:   101,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
