@@ -205,6 +205,7 @@ func openOnce(ctx context.Context, cfg config.Config, deps Deps, damage *bootstr
 		{"connectors", n.openConnectors},
 		{"shortage", n.pressure.start},
 		{"queue default", n.queues.startFitToVolumes},
+		{"session limit", n.startSessionLimiter},
 		{"queue limits", n.queues.serve},
 		{"operator", n.openOperator},
 		{"gossip", n.openGossip},
