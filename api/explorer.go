@@ -163,6 +163,8 @@ type SeriesPoint struct {
 // RetainedCountQuery selects retained messages.
 type RetainedCountQuery struct {
 	Filter string `query:"filter"` // required
+	// Select only messages that were published at least this duration of cluster time ago, such as 90m or 30d.
+	OlderThan string `query:"older_than"`
 }
 
 // RetainedCount counts retained messages.

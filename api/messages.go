@@ -167,8 +167,10 @@ type Topic struct {
 // RetainedQuery asks for retained messages.
 type RetainedQuery struct {
 	Filter string `query:"filter"` // the topic filter; default #
-	Cursor string `query:"cursor"`
-	Limit  int    `query:"limit"`
+	// Select only messages that were published at least this duration of cluster time ago, such as 90m or 30d.
+	OlderThan string `query:"older_than"`
+	Cursor    string `query:"cursor"`
+	Limit     int    `query:"limit"`
 }
 
 // RetainedCursor returns the cursor of the page that begins after a topic.
@@ -187,6 +189,16 @@ type RetainedMessage struct {
 	Stamp     int64     `json:"stamp_ms"`                // when it was published, in cluster time since 1970
 	ExpiresAt int64     `json:"expires_at_ms,omitempty"` // when it expires, in cluster time since 1970
 }
+
+// OldRetained selects retained messages by their age.
+type OldRetained struct {
+	Filter    string `json:"filter"`     // required; the topic filter
+	OlderThan string `json:"older_than"` // required; the least age, as a duration of cluster time, such as 90m or 30d
+}
+
+func (q OldRetained) AuditSubject() string { return q.Filter }
+
+func (q OldRetained) AuditDetail() string { return "older than " + q.OlderThan }
 
 // RetainedCleared is the result of clearing retained messages.
 type RetainedCleared struct {

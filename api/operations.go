@@ -131,9 +131,13 @@ type Clients struct {
 	// The last will is published.
 	KickClient Do[string, Kicked] `rest:"DELETE /v1/clients/{client}" audit:"session/kick" role:"operator" does:"Disconnect a client. Its session is kept, and it can reconnect."`
 
+	// The sessions of connectors, imports and share groups are left out.
 	SessionPage Do[SessionQuery, Page[SessionState]] `rest:"GET /v1/sessions" does:"List the sessions of all clients, connected or offline."`
 	ShowSession Do[string, SessionDetail]            `rest:"GET /v1/sessions/{client}" does:"Get the details of a session, including its subscriptions."`
 	EndSession  Do[string, Change]                   `rest:"DELETE /v1/sessions/{client}" audit:"session/end" role:"operator" does:"End a session: delete its subscriptions and its queue, and close its connection."`
+	// It needs user, away_for or both, and never ends the session of a connected client. It responds with 404 if the user
+	// has neither an account nor a session.
+	EndSessions Do[SessionSelection, SessionsEnded] `rest:"POST /v1/sessions/end" audit:"session/end" role:"operator" does:"End the offline sessions of a user, or those that have been offline for some time."`
 	// The name is the client ID. Messages that are already in flight may still arrive.
 	PurgeSession Do[string, SessionPurged] `post:"session/purge" role:"operator" does:"Discard all queued messages of a session. Its subscriptions are kept."`
 
@@ -177,6 +181,8 @@ type Messages struct {
 
 	// The name is the topic filter.
 	ClearRetained Do[string, RetainedCleared] `post:"retained/clear" role:"operator" does:"Clear the retained messages of all topics that match a filter."`
+	// Subscribers get no message, as when a retained message expires. A message that is replaced meanwhile is kept.
+	ClearOldRetained Do[OldRetained, RetainedCleared] `rest:"POST /v1/retained/clear-old" audit:"retained/clear" role:"operator" does:"Delete the retained messages that match a filter and have reached an age."`
 }
 
 // Security has the operations on authentication, permissions and certificates.

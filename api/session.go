@@ -1,6 +1,9 @@
 package api
 
-import "time"
+import (
+	"strings"
+	"time"
+)
 
 // ConnectionQuery asks for connected clients.
 type ConnectionQuery struct {
@@ -81,6 +84,8 @@ type SessionQuery struct {
 	Search string `query:"q"`     // return only sessions whose client ID or user contains this text
 	State  string `query:"state"` // one of: connected or away (offline)
 	User   string `query:"user"`  // return only sessions of this user
+	// Return only sessions that have been offline for at least this duration of cluster time, such as 90m or 30d.
+	AwayFor string `query:"away_for"`
 	// One of: queue, bytes or oldest; the longest, largest or oldest queue comes first. By default, the order is by
 	// client ID.
 	Sort   string `query:"sort"`
@@ -165,6 +170,37 @@ type SessionPurged struct {
 	Change
 	Purged int  `json:"purged_messages"`       // the number of discarded messages, counted up to 100,000
 	More   bool `json:"purged_more,omitempty"` // the count reached that limit
+}
+
+// SessionSelection selects the offline sessions to end.
+type SessionSelection struct {
+	User string `json:"user,omitempty"` // end only the sessions of this user
+	// End only sessions that have been offline for at least this duration of cluster time, such as 90m or 30d.
+	AwayFor string `json:"away_for,omitempty"`
+	DryRun  bool   `json:"dry_run,omitempty"` // report what would happen, and change nothing
+}
+
+func (q SessionSelection) AuditSubject() string { return q.User }
+
+func (q SessionSelection) AuditDetail() string {
+	words := []string{"offline"}
+	if q.AwayFor != "" {
+		words = append(words, "for "+q.AwayFor)
+	}
+	if q.DryRun {
+		words = append(words, "(dry run)")
+	}
+	return strings.Join(words, " ")
+}
+
+// SessionsEnded is the result of ending the selected sessions.
+type SessionsEnded struct {
+	Change
+	Ended int `json:"ended"` // the number of sessions that were ended
+	// The number of messages that were queued for them; a message counts once for each filter that it matches.
+	Messages int `json:"queued_messages"`
+	// The number of sessions, of the user if one is given, that are connected or have not been offline for long enough.
+	Kept int `json:"kept"`
 }
 
 // QueueQuery asks for a page of the messages that are queued for a session.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/fsm"
@@ -30,11 +31,13 @@ type State interface {
 	Backlogs(clients []string) ([]fsm.Backlog, error)
 	Briefs(names []string) []fsm.SessionBrief
 	Connectors() map[string]*logpb.Connector
+	CountOwnQueues(clients []string) (int, error)
 	Counts() fsm.Counts
 	EachSession(yield func(fsm.SessionBrief) bool)
 	Limits() fsm.Limits
 	Members() []*logpb.Member
 	Moments(positions []session.Pos) (map[session.Pos]int64, error)
+	Policy() *auth.Policy
 	Ranked(clients []string, o fsm.QueueOrder, cursor string) ([]fsm.Backlog, error)
 	Session(client string) *logpb.Session
 	Stamp() int64
@@ -78,7 +81,7 @@ func (s *Service) Register(o *api.Operations) {
 	s.subscriptionsRPC = cluster.Serve(s.Cluster, "/v1/subscriptions", s.handleSubscriptions)
 	s.problemsRPC = cluster.Serve(s.Cluster, "/v1/problems", s.handleProblems)
 	o.Connections, o.WatchClients, o.KickClient = s.Connections, s.WatchClients, s.KickClient
-	o.SessionPage, o.ShowSession = s.SessionPage, s.ShowSession
+	o.SessionPage, o.ShowSession, o.EndSessions = s.SessionPage, s.ShowSession, s.EndSessions
 	o.EndSession, o.PurgeSession, o.QueuedMessages = s.EndSession, s.PurgeSession, s.QueuedMessages
 	o.Problems = s.Problems
 }

@@ -29,10 +29,13 @@ type expiryScan struct {
 	bytesLeft int
 }
 
+// clusterTime estimates the cluster time. Only log entries advance the store's time, and an idle cluster has none.
+func (s *Service) clusterTime() int64 {
+	return max(s.Store.Stamp(), time.Now().Add(-s.Store.Ahead()).UnixMilli())
+}
+
 func (s *Service) newExpiryScan(view fsm.View) *expiryScan {
-	// Only log entries advance the store's time, and an idle cluster has none.
-	now := max(s.Store.Stamp(), time.Now().Add(-s.Store.Ahead()).UnixMilli())
-	return &expiryScan{store: s.Store, view: view, now: now, bytesLeft: maxExpiryScanBytes}
+	return &expiryScan{store: s.Store, view: view, now: s.clusterTime(), bytesLeft: maxExpiryScanBytes}
 }
 
 func (e *expiryScan) charge(q fsm.Queued) { e.bytesLeft -= max(q.Message.Size(), minScanCost) }

@@ -97,7 +97,7 @@ func (s *Service) clientSubscriptions(client string) []session.Subscription {
 func (s *Service) requireAdminIfInternal(ctx context.Context, client string) error {
 	for _, sess := range s.Store.Briefs([]string{client}) {
 		rejected := strings.HasSuffix(strings.TrimPrefix(client, fsm.ConnectorClient("")), "/refused")
-		if IsInternal(sess) && !rejected {
+		if sess.IsInternal() && !rejected {
 			return api.PrincipalFrom(ctx).Require(api.RoleAdmin, "changing the session of a connector or an import")
 		}
 	}
@@ -128,19 +128,6 @@ func (s *Service) PurgeSession(ctx context.Context, client string) (out api.Sess
 	return out, err
 }
 
-// EndSession deletes a session with its subscriptions and queue, and closes its connection.
-func (s *Service) EndSession(ctx context.Context, client string) (api.Change, error) {
-	if err := s.requireAdminIfInternal(ctx, client); err != nil {
-		return api.Change{}, err
-	}
-	return s.Changes.Commit(ctx, &logpb.Item{Kind: &logpb.Item_SessionEnd{SessionEnd: &logpb.SessionEnd{Client: client}}})
-}
-
-// IsInternal reports whether a session belongs to a connector or an import.
-func IsInternal(s fsm.SessionBrief) bool {
-	return s.User == fsm.ConnectorUser || s.Address == "" && strings.HasPrefix(s.Client, fsm.ImportClientPrefix)
-}
-
 // InternalSessions returns the sessions of connectors and imports, without scanning all sessions.
 func (s *Service) InternalSessions() []fsm.SessionBrief {
 	var names []string
@@ -150,7 +137,7 @@ func (s *Service) InternalSessions() []fsm.SessionBrief {
 	for _, m := range s.Store.Members() {
 		names = append(names, fsm.ImportClientPrefix+m.Node)
 	}
-	return slices.DeleteFunc(s.Store.Briefs(names), func(sess fsm.SessionBrief) bool { return !IsInternal(sess) })
+	return slices.DeleteFunc(s.Store.Briefs(names), func(sess fsm.SessionBrief) bool { return !sess.IsInternal() })
 }
 
 // Counts returns the cluster's totals. Clients and ClientSessions exclude the given internal sessions.
@@ -176,15 +163,20 @@ func checkSessionState(state string) error {
 	return nil
 }
 
-// SessionPage returns a page of the MQTT sessions with their queue sizes, by client ID or in q.Sort order.
+// SessionPage returns a page of the clients' sessions with their queue sizes, by client ID or in q.Sort order.
 func (s *Service) SessionPage(ctx context.Context, q api.SessionQuery) (api.Page[api.SessionState], error) {
 	if err := checkSessionState(q.State); err != nil {
 		return api.Page[api.SessionState]{}, err
 	}
-	part := strings.ToLower(q.Search)
+	away, err := listing.ParseAge("away_for", q.AwayFor)
+	if err != nil {
+		return api.Page[api.SessionState]{}, err
+	}
+	part, now := strings.ToLower(q.Search), s.clusterTime()
 	keep := func(sess fsm.SessionBrief) (api.SessionState, bool) {
 		state := s.SessionState(sess)
 		id, listed := listing.Client(ctx, sess.Client)
+		listed = listed && !sess.IsInternal() && (q.AwayFor == "" || sess.IsAwayFor(away, now))
 		return state, listed && (q.State == "" || state.State == q.State) && (q.User == "" || sess.User == q.User) &&
 			(listing.ContainsFold(id, part) || listing.ContainsFold(sess.User, part))
 	}

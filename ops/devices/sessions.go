@@ -11,7 +11,6 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
-	"github.com/mqcluster/mqcluster/ops/clients"
 	"github.com/mqcluster/mqcluster/ops/listing"
 )
 
@@ -62,7 +61,7 @@ func (d deviceRow) sessionRank(order string) int64 {
 func (s *Service) sessionRow(sess fsm.SessionBrief, record *logpb.Device) deviceRow {
 	row := deviceRow{
 		noRecord: record == nil,
-		internal: clients.IsInternal(sess),
+		internal: sess.IsInternal(),
 		session:  &api.DeviceSession{Subscriptions: sess.Subscriptions - sess.Deposits, Expiry: sess.Expiry, Ends: s.Clients.SessionState(sess).Ends},
 	}
 	if record == nil {

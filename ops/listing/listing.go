@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/units"
 )
 
 // NodeTimeout is how long a list operation waits for one node's response.
@@ -46,4 +47,13 @@ func CheckChoice(name, value string, choices ...string) error {
 		return nil
 	}
 	return fault.Errorf(fault.Invalid, "%s is %.80q: use one of %s", name, value, strings.Join(choices, ", "))
+}
+
+// ParseAge returns the duration in the named parameter in ms, or 0 if it is empty.
+func ParseAge(name, value string) (int64, error) {
+	age, err := units.ParseDuration(value)
+	if err != nil && value != "" {
+		return 0, fault.Errorf(fault.Invalid, "%s is %.80q: use a duration such as 90m or 30d", name, value)
+	}
+	return age.Milliseconds(), nil
 }

@@ -36,6 +36,7 @@ type State interface {
 	Holder(client string) fsm.Holder
 	Policy() *auth.Policy
 	RetainedLevels(under string, yield func(level string, m *session.Message, below bool) bool) error
+	Stamp() int64
 	Tenants() fsm.Tenants
 	View() fsm.View
 	Wall(stamp int64) time.Time
@@ -74,7 +75,7 @@ func (s *Service) Register(o *api.Operations) {
 	o.Publish, o.PublishReport, o.Tail = s.Publish, s.PublishReport, s.Tail
 	o.Topics, o.Routes, o.Retained = s.Topics, s.Routes, s.Retained
 	o.RetainedAt, o.CountRetained = s.RetainedAt, s.CountRetained
-	o.ClearRetained, o.ClearDelayed = s.ClearRetained, s.ClearDelayed
+	o.ClearRetained, o.ClearOldRetained, o.ClearDelayed = s.ClearRetained, s.ClearOldRetained, s.ClearDelayed
 	o.Request, o.ListDelayed, o.CancelDelayed = s.Request, s.ListDelayed, s.CancelDelayed
 }
 

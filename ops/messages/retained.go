@@ -21,16 +21,15 @@ import (
 
 // eachRetained calls yield with the retained messages that match filter, in topic order and starting after
 // the topic key after, until yield returns false. It fails if ctx ends.
-func (s *Service) eachRetained(ctx context.Context, filter string, after []byte, yield func(*session.Message) bool) error {
+func (s *Service) eachRetained(ctx context.Context, filter string, after []byte, yield func(session.Pos, *session.Message) bool) error {
 	if err := topics.ValidFilter(filter); err != nil {
 		return fault.Errorf(fault.Invalid, "the filter %.80q cannot be used: the %w", filter, err)
 	}
 	view := s.Store.View()
-	yield = listing.UntilCancelled(ctx, yield)
 	namespace := listing.Namespace(ctx, s.Store.Policy())
-	err := view.Retained(filter, after, view.Pos(), func(_ session.Pos, m *session.Message) bool {
+	err := view.Retained(filter, after, view.Pos(), func(at session.Pos, m *session.Message) bool {
 		_, visible := namespace.Short(m.Topic)
-		return !visible || yield(m)
+		return ctx.Err() == nil && (!visible || yield(at, m))
 	})
 	if err = errors.Join(err, view.Close()); err != nil {
 		return err
@@ -38,25 +37,48 @@ func (s *Service) eachRetained(ctx context.Context, filter string, after []byte,
 	return ctx.Err()
 }
 
+// requireAdminIfReserved protects the topics to which only the server publishes. Wildcards do not match them.
+func requireAdminIfReserved(ctx context.Context, filter string) error {
+	if !auth.Reserved(filter) {
+		return nil
+	}
+	return api.PrincipalFrom(ctx).Require(api.RoleAdmin, "clearing the server's own topics")
+}
+
+// isOld reports whether m has an age of at least ms at the cluster time now. A message without a time is never old.
+func isOld(m *session.Message, ms, now int64) bool { return m.Stamp != 0 && now-m.Stamp >= ms }
+
+// ageFilter returns a function that reports whether a message passes the parameter older_than, which may be empty.
+func (s *Service) ageFilter(olderThan string) (func(*session.Message) bool, error) {
+	if olderThan == "" {
+		return func(*session.Message) bool { return true }, nil
+	}
+	age, err := listing.ParseAge("older_than", olderThan)
+	now := s.Changes.ClusterTime()
+	return func(m *session.Message) bool { return isOld(m, age, now) }, err
+}
+
 // ClearRetained deletes the retained messages that match filter, by publishing an empty one to each topic.
 func (s *Service) ClearRetained(ctx context.Context, filter string) (out api.RetainedCleared, err error) {
 	out.NotApplied = []string{}
-	if auth.Reserved(filter) { // only the server publishes there, and wildcards do not match these topics
-		if err := api.PrincipalFrom(ctx).Require(api.RoleAdmin, "clearing the server's own topics"); err != nil {
-			return out, err
-		}
+	if err := requireAdminIfReserved(ctx, filter); err != nil {
+		return out, err
 	}
 	var clearing []*logpb.Item
 	publisher := s.publisherID(ctx)
-	err = s.eachRetained(ctx, filter, nil, func(m *session.Message) bool {
+	err = s.eachRetained(ctx, filter, nil, func(_ session.Pos, m *session.Message) bool {
 		// QoS 1 makes the deletion reach offline subscribers too.
 		item := PublishItem(api.Message{Topic: m.Topic, QoS: 1, Retain: true})
 		item.GetAdminPublish().Publisher = publisher
 		clearing = append(clearing, item)
 		return true
 	})
-	if err != nil || len(clearing) == 0 {
+	if err != nil {
 		return out, err
+	}
+	cmp.Or(api.AskedFrom(ctx), new(api.Asked)).Detail = fmt.Sprintf("%d topics", len(clearing))
+	if len(clearing) == 0 {
+		return out, nil
 	}
 	last, err := s.Changes.ProposeAll(ctx, clearing)
 	if err != nil {
@@ -64,6 +86,61 @@ func (s *Service) ClearRetained(ctx context.Context, filter string) (out api.Ret
 	}
 	out.Cleared = len(clearing)
 	out.Change, err = s.Changes.AwaitApplied(ctx, last)
+	return out, err
+}
+
+// One command of ClearOldRetained is limited by these, because apply reads each message.
+const (
+	maxDeletedMessages = 256
+	maxDeletedBytes    = 256 << 10
+)
+
+// ClearOldRetained deletes the retained messages that match a filter and have reached an age. Unlike ClearRetained, it
+// publishes nothing: a device could take an empty message for a command, or drop a setting that is old but still valid.
+func (s *Service) ClearOldRetained(ctx context.Context, q api.OldRetained) (out api.RetainedCleared, err error) {
+	out.NotApplied = []string{}
+	age, err := listing.ParseAge("older_than", q.OlderThan)
+	if q.OlderThan == "" {
+		err = fault.Errorf(fault.Invalid, "older_than is missing: specify a duration such as 90m or 30d")
+	}
+	if err = cmp.Or(err, requireAdminIfReserved(ctx, q.Filter)); err != nil {
+		return out, err
+	}
+	var batch []*logpb.RetainedVersion
+	var batchBytes int
+	var last uint64
+	flush := func() error {
+		c := &logpb.RetainedDelete{Messages: batch}
+		r, err := s.Cluster.ProposeResult(ctx, &logpb.Item{Kind: &logpb.Item_RetainedDelete{RetainedDelete: c}})
+		batch, batchBytes, last, out.Cleared = nil, 0, r.Pos.Index(), out.Cleared+r.Count
+		return err
+	}
+	// An empty command brings this node's state and cluster time up to date, and fails while a member is too old.
+	failed := flush()
+	if failed != nil {
+		return out, failed
+	}
+	now := s.Store.Stamp()
+	err = s.eachRetained(ctx, q.Filter, nil, func(at session.Pos, m *session.Message) bool {
+		if isOld(m, age, now) {
+			batch, batchBytes = append(batch, &logpb.RetainedVersion{Topic: m.Topic, Pos: uint64(at)}), batchBytes+m.Size()
+		}
+		if len(batch) == maxDeletedMessages || batchBytes >= maxDeletedBytes {
+			failed = flush()
+		}
+		return failed == nil
+	})
+	if err = cmp.Or(failed, err); err == nil && len(batch) > 0 {
+		err = flush()
+	}
+	cmp.Or(api.AskedFrom(ctx), new(api.Asked)).Detail += fmt.Sprintf(": %d topics", out.Cleared)
+	switch {
+	case out.Cleared == 0:
+	case err != nil:
+		err = fmt.Errorf("only %d topics were cleared; run the command again: %w", out.Cleared, err)
+	default:
+		out.Change, err = s.Changes.AwaitApplied(ctx, last)
+	}
 	return out, err
 }
 
@@ -75,7 +152,14 @@ const (
 // CountRetained returns the number and size of the retained messages that match a filter, with example topics.
 func (s *Service) CountRetained(ctx context.Context, q api.RetainedCountQuery) (api.RetainedCount, error) {
 	out := api.RetainedCount{Examples: []string{}}
-	err := s.eachRetained(ctx, q.Filter, nil, func(m *session.Message) bool {
+	wanted, err := s.ageFilter(q.OlderThan)
+	if err != nil {
+		return out, err
+	}
+	err = s.eachRetained(ctx, q.Filter, nil, func(_ session.Pos, m *session.Message) bool {
+		if !wanted(m) {
+			return true
+		}
 		out.Count, out.Bytes = out.Count+1, out.Bytes+int64(len(m.Payload))
 		topic := auth.Shorten(m.Topic, maxExampleBytes)
 		if i, _ := slices.BinarySearchFunc(out.Examples, topic, natural.Compare); i < maxExampleTopics {
@@ -93,8 +177,15 @@ func (s *Service) Retained(ctx context.Context, q api.RetainedQuery) (page api.P
 	if err != nil {
 		return page, fault.Errorf(fault.Invalid, "the cursor does not belong to this list: start again without a cursor")
 	}
+	wanted, err := s.ageFilter(q.OlderThan)
+	if err != nil {
+		return page, err
+	}
 	payloads, names, full := api.PageBytes(ctx, listing.MaxPayloadBytes), api.PageBytes(ctx, api.ListBytes), false
-	err = s.eachRetained(ctx, cmp.Or(q.Filter, "#"), after, func(m *session.Message) bool {
+	err = s.eachRetained(ctx, cmp.Or(q.Filter, "#"), after, func(_ session.Pos, m *session.Message) bool {
+		if !wanted(m) {
+			return true
+		}
 		if full = len(page.Items) == q.Limit || payloads < 0 || names <= 0; full {
 			return false
 		}

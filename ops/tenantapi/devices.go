@@ -19,7 +19,7 @@ func (d Deps) addDevices(o *api.Operations) {
 	o.ShowSession = ofClient(d, park.ShowSession, scope.shortenSession)
 	o.ForgetDevice, o.KickClient = ofClient(d, park.ForgetDevice, nil), ofClient(d, park.KickClient, nil)
 	o.EndSession, o.PurgeSession = ofClient(d, park.EndSession, nil), ofClient(d, park.PurgeSession, nil)
-	o.SessionPage = do(d, scope.sessionPage)
+	o.SessionPage, o.EndSessions = do(d, scope.sessionPage), unchanged(d, park.EndSessions)
 	o.QueuedMessages, o.Receipts = do(d, scope.queuedMessages), do(d, scope.receipts)
 	o.Problems = do(d, scope.problems)
 }

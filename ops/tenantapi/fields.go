@@ -60,6 +60,7 @@ var shownFields = map[string]string{ //nolint:gosec // names of fields, not cred
 	"api.SessionPurged":       "Change Purged More",
 	"api.SessionState":        "Session State Since Ends Waiting",
 	"api.SessionSubscription": "Filter QoS NoLocal RetainAsPublished ID Cursor",
+	"api.SessionsEnded":       "Change Ended Messages Kept",
 	"api.ShownProperties":     "MessageProperties Incomplete",
 	"api.TailEvent":           "Topic Payload Size QoS Retain Publisher At Missed Expiry Properties",
 	"api.Tenant":              "Name Prefix State Created Version Quotas Used Delayed DelayedLimit QueueUnknown Throttled",

@@ -22,6 +22,7 @@ func (d Deps) addMessages(o *api.Operations) {
 	o.RecordedMessages, o.Tail = do(d, scope.recordedMessages), d.tail
 	o.Request, o.ListDelayed, o.CancelDelayed = do(d, scope.request), do(d, scope.listDelayed), unchanged(d, d.Park.CancelDelayed)
 	o.ClearDelayed, o.CountRetained = do(d, scope.clearDelayed), do(d, scope.countRetained)
+	o.ClearOldRetained = do(d, scope.clearOldRetained)
 }
 
 // shortenMessage translates the names of a message, and reports whether the tenant may see it.
@@ -153,16 +154,30 @@ func (s scope) delayedFilter(short string) string {
 	return s.Filter(short)
 }
 
-func (s scope) clearRetained(ctx context.Context, filter string) (none api.RetainedCleared, _ error) {
+// checkClearable refuses a filter for retained messages that the caller must not clear.
+func checkClearable(ctx context.Context, filter string) error {
 	if tenancy.IsBroadcast(filter) {
-		return none, fault.Errorf(fault.Denied, "the messages under $park are the park's, and cannot be cleared for a tenant")
+		return fault.Errorf(fault.Denied, "the messages under $park are the park's, and cannot be cleared for a tenant")
 	}
 	if auth.Reserved(filter) {
-		if err := api.PrincipalFrom(ctx).Require(api.RoleAdmin, "clearing the server's own topics"); err != nil {
-			return none, err
-		}
+		return api.PrincipalFrom(ctx).Require(api.RoleAdmin, "clearing the server's own topics")
+	}
+	return nil
+}
+
+func (s scope) clearRetained(ctx context.Context, filter string) (none api.RetainedCleared, _ error) {
+	if err := checkClearable(ctx, filter); err != nil {
+		return none, err
 	}
 	return s.Park.ClearRetained(ctx, s.Topic(filter))
+}
+
+func (s scope) clearOldRetained(ctx context.Context, q api.OldRetained) (none api.RetainedCleared, _ error) {
+	if err := checkClearable(ctx, q.Filter); err != nil {
+		return none, err
+	}
+	q.Filter = s.Topic(q.Filter)
+	return s.Park.ClearOldRetained(ctx, q)
 }
 
 func (s scope) retained(ctx context.Context, q api.RetainedQuery) (page api.Page[api.RetainedMessage], err error) {

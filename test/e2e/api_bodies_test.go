@@ -110,12 +110,12 @@ func (s *bodySite) routes() (all []bodyRoute) {
 
 // stored returns what a mistaken request could change.
 func (s *bodySite) stored() string {
-	state := s.node.CLI("export") + s.node.CLI("retained", "get", "#")
+	state := s.node.CLI("export") + s.node.CLI("retained", "get", "#", "-o", "json")
 	for _, kind := range []string{"ban", "token", "enrolment", "cert"} {
 		state += s.node.CLI(kind, "list", "-o", "json")
 	}
-	// An expiry is stored in cluster time. Its wall time moves when the leader corrects the offset between the two.
-	return regexp.MustCompile(`"expires_at": *"[^"]*"`).ReplaceAllString(state, "expires")
+	// An expiry or a publish time is stored in cluster time. Its wall time moves when the leader corrects the offset between the two.
+	return regexp.MustCompile(`"(expires_at|expires|at)": *"[^"]*"`).ReplaceAllString(state, "expires")
 }
 
 // smallestElements returns bodies of exactly the route's limit. Each fills one field with the

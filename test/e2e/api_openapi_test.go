@@ -71,7 +71,7 @@ func (s *specSite) connector() string {
 var sampleValues = harness.Fields{
 	"name": "probe", "tenant": "probe", "user": "probe", "client": "probe", "group": "probe", "subject": "role:probe", "id": "999999",
 	"topic": "probe/a", "filter": "probe/#", "action": "publish", "role": "viewer", "key": "queue.max_age",
-	"kind": "user", "value": "127.9.9.9", "what": "build.txt", "position": "1.0", "before": "1h", "strategy": "topic",
+	"kind": "user", "value": "127.9.9.9", "what": "build.txt", "position": "1.0", "before": "1h", "older_than": "1h", "strategy": "topic",
 	"rules": []string{"allow both probe/#"}, "after": []string{"allow both probe/#"}, "text": "users: {}",
 	"uses": 1, "ttl_ns": time.Hour, "lifetime_ns": time.Hour, "expiry_s": 3600, "file": []byte("sheet:secret\n"),
 }
@@ -139,6 +139,8 @@ func (s *specSite) alternatives(at string) []harness.Fields {
 		return []harness.Fields{{"users": []string{"probe"}, "dry_run": true}, {"roles": []string{"api-viewer"}, "dry_run": true}}
 	case "POST /v1/request":
 		return []harness.Fields{{"wait_ms": 1}} // only to save the default wait
+	case "POST /v1/sessions/end":
+		return []harness.Fields{{"user": "probe", "dry_run": true}, {"away_for": "1h"}}
 	case "PUT /v1/alarms/webhook":
 		return []harness.Fields{{"url": s.target}}
 	case "POST /v1/silences":

@@ -126,7 +126,7 @@ const shown = {
   asleep: ['client', 'lastSeen', 'reason', 'user', 'address', 'queued'],
   certificate_due: ['client', 'state', 'certificate', 'lastSeen', 'user', 'address'],
   flapping: ['client', 'state', 'reconnects', 'reason', 'lastSeen', 'user', 'address', 'node'],
-  queued: ['client', 'state', 'queued', 'bytes', 'oldest', 'user', 'subscriptions', 'expires'],
+  queued: ['client', 'state', 'queued', 'bytes', 'oldest', 'user', 'subscriptions', 'expires', 'lastSeen'],
   internal: ['client', 'state', 'queued', 'bytes', 'oldest', 'node', 'subscriptions'],
 };
 

@@ -31,8 +31,12 @@ func retainedGetCommand(r *cli.Remote) *cobra.Command {
 		Short: "Print the retained messages that match a filter",
 		Long: `Prints the retained messages whose topics match FILTER, sorted by topic. Binary
 payloads are shown in hexadecimal; JSON output uses base64. --raw prints only the
-unmodified payload of a single topic.`,
+unmodified payload of a single topic.
+
+The age of a message counts from its last publish, or from its import. The time during
+which the whole cluster was down does not count towards --older-than.`,
 		Example: `  mqcluster retained get 'plant/+/state'
+  mqcluster retained get '#' --older-than 90d
   mqcluster retained get plant/image --raw > image.png`,
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
 			request.Filter = args[0]
@@ -51,8 +55,8 @@ unmodified payload of a single topic.`,
 				_, err := r.PayloadOut().Write(found[0].Payload)
 				return err
 			}
-			err = cli.List(&r.Output, found, nil, "TOPIC QOS BYTES AT PUBLISHER PAYLOAD", func(m api.RetainedMessage) []any {
-				return []any{m.Topic, m.QoS, cli.Bytes(len(m.Payload)), r.TimeText(m.At), m.Publisher, cli.PayloadText(m.Payload)}
+			err = cli.List(&r.Output, found, nil, "TOPIC QOS BYTES AT AGE PUBLISHER PAYLOAD", func(m api.RetainedMessage) []any {
+				return []any{m.Topic, m.QoS, cli.Bytes(len(m.Payload)), r.TimeText(m.At), cli.AgeText(m.At), m.Publisher, cli.PayloadText(m.Payload)}
 			})
 			if err == nil && len(found) > 0 {
 				r.WarnAtLimit(len(found), request.Limit, "raise --limit, or use --after '"+cli.Printable(found[len(found)-1].Topic)+"'")
@@ -62,6 +66,7 @@ unmodified payload of a single topic.`,
 	}
 	cmd.Flags().IntVar(&request.Limit, "limit", defaultRetainedLimit, "maximum number of messages to print")
 	cmd.Flags().StringVar(&after, "after", "", "list only topics that sort after this one")
+	cmd.Flags().Var(cli.DurationTextFlag(&request.OlderThan), "older-than", "list only messages of at least this age, such as 90d")
 	cmd.Flags().BoolVar(&raw, "raw", false, "print the unmodified payload of a single topic")
 	return cmd
 }
@@ -126,15 +131,63 @@ means standard input.`,
 }
 
 func retainedClearCommand(r *cli.Remote) *cobra.Command {
-	return &cobra.Command{
+	var q api.RetainedCountQuery
+	cmd := &cobra.Command{
 		Use:   "clear FILTER",
 		Short: "Clear the retained messages that match a filter",
 		Long: `Clears the retained message of every topic that matches FILTER. Subscribers receive an
-empty message, just as when a client clears a retained message.`,
-		Example: "  mqcluster retained clear 'plant/old/#'",
-		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
-			cleared, err := c.ClearRetained(ctx, args[0])
-			return r.ShowChangeAs(cleared, cleared.Change, err, fmt.Sprintf("%d topics cleared", cleared.Cleared))
-		}),
+empty message, just as when a client clears a retained message.
+
+With --older-than, it deletes only the messages that mqcluster retained get lists with the
+same flag, after a confirmation. Subscribers then receive nothing, as when a retained
+message expires. A message that is replaced while the command runs is kept.`,
+		Example: `  mqcluster retained clear 'plant/old/#'
+  mqcluster retained clear 'ota/#' --older-than 90d --dry-run`,
 	}
+	f := cmd.Flags()
+	f.Var(cli.DurationTextFlag(&q.OlderThan), "older-than", "delete only messages of at least this age, such as 90d")
+	dryRun := f.Bool("dry-run", false, "count the messages, and change nothing")
+	yes := f.Bool("yes", false, "do not ask for confirmation")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if q.Filter = args[0]; !f.Changed("timeout") {
+			r.Timeout = bulkTimeout
+		}
+		if *dryRun || q.OlderThan != "" && !*yes {
+			found, err := cli.Fetch(cmd, r, func(ctx context.Context, c *api.Client) (api.RetainedCount, error) {
+				return c.CountRetained(ctx, q)
+			})
+			what := "no retained message matches: nothing to do"
+			if found.Count > 0 {
+				what = fmt.Sprintf("would clear %d topics", found.Count)
+			}
+			if len(found.Examples) > 0 {
+				what += ", such as " + cli.Printable(found.Examples[0])
+			}
+			if err != nil || *dryRun || found.Count == 0 {
+				return r.ShowChangeAs(api.RetainedCleared{NotApplied: []string{}, Cleared: found.Count}, api.Change{}, err, what)
+			}
+			if err := r.ConfirmByCount("this "+what, "topics", found.Count); err != nil {
+				return err
+			}
+		}
+		return r.Call(cmd, func(ctx context.Context, c *api.Client) error { return clearRetained(ctx, r, c, q) })
+	}
+	return cmd
+}
+
+// clearRetained clears the messages that q selects. Clearing by age is an operation of its own, so that a node that does
+// not know it refuses the request, and cannot clear more than was meant.
+func clearRetained(ctx context.Context, r *cli.Remote, c *api.Client, q api.RetainedCountQuery) (err error) {
+	stop := cli.NewProgress(r.Err).CountDown(ctx, "topics", func(ctx context.Context) (int, error) {
+		left, err := c.CountRetained(ctx, q)
+		return left.Count, err
+	})
+	var cleared api.RetainedCleared
+	if q.OlderThan == "" {
+		cleared, err = c.ClearRetained(ctx, q.Filter)
+	} else {
+		cleared, err = c.ClearOldRetained(ctx, api.OldRetained(q))
+	}
+	stop()
+	return r.ShowChangeAs(cleared, cleared.Change, err, fmt.Sprintf("%d topics cleared", cleared.Cleared))
 }

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
-	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/redact"
 )
 
@@ -31,27 +31,57 @@ func sessionListCommand(r *cli.Remote) *cobra.Command {
 		Use:   "list",
 		Short: "List sessions",
 		Long: `Lists sessions by client ID, including those of offline clients. For each session,
-shows the number and size of its queued messages and the age of the oldest one.`,
-		Example: "  mqcluster session list --prefix sensor- -o json\n  mqcluster session list --sort queue --limit 20",
+shows the number and size of its queued messages, the age of the oldest one, and how long
+its client has been away. The time during which the whole cluster was down does not count
+towards --away-for. The queues of connectors and share groups are not listed: see
+mqcluster connector list and mqcluster share list.`,
+		Example: `  mqcluster session list --prefix sensor- -o json
+  mqcluster session list --sort queue --limit 20
+  mqcluster session list --user app --away-for 7d`,
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, _ []string) error {
 			request.State = cmp.Or(map[string]string{"online": api.SessionConnected, "offline": api.SessionAway}[request.State], request.State)
 			request.Limit = cmp.Or(max(request.Limit, 0), defaultSessionLimit)
 			sessions, err := listSessions(ctx, r, c, request, prefix)
-			err = cli.List(&r.Output, sessions, err, "CLIENT USER NODE ADDRESS PROTOCOL SUBSCRIPTIONS MESSAGES BYTES OLDEST QUEUE", func(s api.Session) []any {
+			err = cli.List(&r.Output, sessions, err, "CLIENT USER NODE ADDRESS PROTOCOL SUBSCRIPTIONS MESSAGES BYTES OLDEST AWAY QUEUE", func(s listedSession) []any {
 				oldest, state := describeQueue(s.Queue)
-				return []any{s.Client, s.User, s.Node, s.Address, s.Protocol, s.Subscriptions, s.Queued, cli.Bytes(s.QueuedBytes), oldest, state}
+				return []any{s.Client, s.User, s.Node, s.Address, s.Protocol, s.Subscriptions, s.Queued, cli.Bytes(s.QueuedBytes), oldest, s.awayText(), state}
 			})
+			if err == nil && len(sessions) == 0 && request.User+request.AwayFor != "" {
+				fmt.Fprintln(r.Err, "No session matches.")
+			}
 			r.WarnAtLimit(len(sessions), request.Limit, "raise --limit, or use --prefix")
 			return err
 		}),
 	}
 	cmd.Flags().StringVar(&prefix, "prefix", "", "list only client IDs with this prefix")
+	cmd.Flags().StringVar(&request.User, "user", "", "list only the sessions of this user")
+	cmd.Flags().Var(cli.DurationTextFlag(&request.AwayFor), "away-for", "list only sessions whose clients have been offline for at least this long, such as 30d")
 	cmd.Flags().StringVar(&request.State, "state", "", "list only sessions that are connected (or online) or away (or offline)")
 	cli.CompleteFlag(cmd, "state", api.SessionConnected, api.SessionAway)
 	cmd.Flags().IntVar(&request.Limit, "limit", defaultSessionLimit, "maximum number of sessions to list")
 	cmd.Flags().StringVar(&request.Sort, "sort", "", "sort by queue (most messages), bytes (largest queue) or oldest (oldest message) (default: by client ID)")
 	cli.CompleteFlag(cmd, "sort", "queue", "bytes", "oldest")
 	return cmd
+}
+
+// listedSession is a session as session list prints it.
+type listedSession struct {
+	api.SessionState
+	Away *int64 `json:"away_s,omitempty"` // nil while its client is connected
+}
+
+func newListedSession(s api.SessionState) listedSession {
+	if s.State != api.SessionAway || s.Since.IsZero() {
+		return listedSession{s, nil}
+	}
+	return listedSession{s, new(int64(max(time.Since(s.Since), 0).Seconds()))}
+}
+
+func (s listedSession) awayText() string {
+	if s.Away == nil {
+		return ""
+	}
+	return cli.AgeText(s.Since)
 }
 
 // describeQueue returns the age of the oldest message, and a remark if the queue is full or partly counted.
@@ -66,7 +96,7 @@ func describeQueue(q api.Queue) (oldest, state string) {
 }
 
 // listSessions fetches pages until it has q.Limit sessions whose client ID has the prefix, or all of them.
-func listSessions(ctx context.Context, r *cli.Remote, c *api.Client, q api.SessionQuery, prefix string) (all []api.Session, _ error) {
+func listSessions(ctx context.Context, r *cli.Remote, c *api.Client, q api.SessionQuery, prefix string) (all []listedSession, _ error) {
 	limit := q.Limit
 	q.Search, q.Limit = prefix, api.MaxPageSize // The search also finds the text in other places.
 	for {
@@ -76,28 +106,12 @@ func listSessions(ctx context.Context, r *cli.Remote, c *api.Client, q api.Sessi
 		}
 		for _, s := range page.Items {
 			if strings.HasPrefix(s.Client, prefix) && len(all) < limit {
-				all = append(all, s.Session)
+				all = append(all, newListedSession(s))
 			}
 		}
 		if q.Cursor = page.Next; q.Cursor == "" || len(all) == limit {
 			return all, nil
 		}
-	}
-}
-
-func sessionEndCommand(r *cli.Remote) *cobra.Command {
-	return &cobra.Command{
-		Use:     "end CLIENT",
-		Short:   "Delete a session and disconnect its client",
-		Long:    "Deletes a session with its subscriptions and queued messages, and closes its connection. The client can reconnect; to prevent that, disable its user.",
-		Example: "  mqcluster session end dev1",
-		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
-			change, err := c.EndSession(ctx, args[0])
-			if change.NotFound { // Scripts rely on the exit code 1.
-				return fault.SessionNotFound.New(args[0])
-			}
-			return r.ShowChange(change, err, "the session of client "+args[0]+" was deleted")
-		}),
 	}
 }
 

@@ -2,16 +2,20 @@ package cli
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/term"
 
+	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/escape"
 )
 
@@ -100,6 +104,24 @@ func (p *Progress) Update(format string, args ...any) {
 	fmt.Fprint(p.w, "\r\x1b[K", Truncate(Printable(fmt.Sprintf(format, args...)), maxCells))
 }
 
+// CountDown shows every second how many objects a long request has left to delete, until stop is called.
+func (p *Progress) CountDown(ctx context.Context, objects string, count func(context.Context) (int, error)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for p.w != nil && backoff.Sleep(ctx, time.Second) {
+			if left, err := count(ctx); err == nil {
+				p.Update("deleting: %d %s left", left, objects)
+			}
+		}
+	})
+	return func() {
+		cancel()
+		wg.Wait()
+		p.Clear()
+	}
+}
+
 // Clear erases the line. It may be called more than once.
 func (p *Progress) Clear() {
 	if p.visible {
@@ -119,12 +141,21 @@ func isTerminal(stream any) bool {
 // ConfirmByName says what a command is about to do, and returns an error unless the operator then types the name of the
 // object. Without a terminal, the error asks for --yes.
 func (a *Console) ConfirmByName(what, kind, name string) error {
+	return a.confirm(what, "name", "the "+kind, name)
+}
+
+// ConfirmByCount is ConfirmByName for a selection that has no name. The operator types how many objects it has.
+func (a *Console) ConfirmByCount(what, objects string, count int) error {
+	return a.confirm(what, "number", objects, strconv.Itoa(count))
+}
+
+func (a *Console) confirm(what, property, of, answer string) error {
 	if !a.CanAsk() {
 		return errors.New(what + ": add --yes to confirm")
 	}
-	fmt.Fprintf(a.Err, "%s.\nType the name of the %s to continue: ", what, kind)
-	if line, _ := bufio.NewReader(a.In).ReadString('\n'); strings.TrimSpace(line) != name {
-		return errors.New("the name does not match: nothing was changed")
+	fmt.Fprintf(a.Err, "%s.\nType the %s of %s to continue: ", what, property, of)
+	if line, _ := bufio.NewReader(a.In).ReadString('\n'); strings.TrimSpace(line) != answer {
+		return errors.New("the " + property + " does not match: nothing was changed")
 	}
 	return nil
 }

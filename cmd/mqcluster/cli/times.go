@@ -68,10 +68,13 @@ func (a *Console) TimeText(t time.Time) string {
 	return t.In(a.OutputZone()).Format(timeLayout)
 }
 
-// AgeText formats the time since t, to the second. It returns "" for the zero time.
+// AgeText formats the time since t, to the second, or from two days on to the hour. It returns "" for the zero time.
 func AgeText(t time.Time) string {
 	if t.IsZero() {
 		return ""
+	}
+	if hours := int(time.Since(t).Hours()); hours >= 48 {
+		return fmt.Sprintf("%dd%dh", hours/24, hours%24)
 	}
 	return max(time.Since(t), 0).Round(time.Second).String()
 }

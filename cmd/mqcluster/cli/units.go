@@ -54,6 +54,15 @@ func DurationFlag(d *time.Duration) pflag.Value {
 	return parsedFlag("duration", d, units.ParseDuration, units.FormatDuration)
 }
 
+// DurationTextFlag is DurationFlag for a request that takes the duration as text. That stays empty without the flag.
+func DurationTextFlag(text *string) pflag.Value {
+	return flagValue{"duration", func() string { return *text }, func(given string) error {
+		d, err := units.ParseDuration(given)
+		*text = units.FormatDuration(d)
+		return err
+	}}
+}
+
 // DurationVar replaces pflag's DurationVar, which refuses days and weeks. Both accept negative values.
 func DurationVar(flags *pflag.FlagSet, d *time.Duration, name string, value time.Duration, usage string) {
 	*d = value

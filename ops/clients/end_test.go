@@ -1,0 +1,91 @@
+package clients
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/support/opstest"
+)
+
+func offlineSession(client, user, filter string) *logpb.Item {
+	return &logpb.Item{Kind: &logpb.Item_SessionPut{SessionPut: &logpb.SessionPut{
+		Client: client, User: user, Expiry: session.Never, Subscriptions: []*logpb.Subscription{{Filter: filter, Qos: 1}},
+	}}}
+}
+
+func TestEndSessionsInBatches(t *testing.T) {
+	const many = 2*maxEndedSessions + 1
+	n := opstest.NewNode(t)
+	svc := &Service{Store: n.Store, Cluster: n.Cluster, Changes: n.Changes}
+	n.Publish("other", 1, time.Now().Add(-2*time.Hour))
+	for i := range many {
+		n.MustPropose(offlineSession(fmt.Sprintf("app-%04d", i), "app", "plant/#"))
+	}
+	n.MustPropose(offlineSession("meter", "meter", "plant/#"))
+	n.Publish("plant/a", 2, time.Now())
+	n.MustPropose(offlineSession("app-recent", "app", "plant/#"))
+
+	q := api.SessionSelection{User: "app", AwayFor: "1h", DryRun: true}
+	if got, err := svc.EndSessions(t.Context(), q); err != nil || got.Ended != many || got.Messages != 2*many || got.Kept != 1 {
+		t.Fatalf("the dry run: %+v, %v", got, err)
+	}
+	if page, err := svc.SessionPage(t.Context(), api.SessionQuery{User: "app", AwayFor: "1h", Limit: 1}); err != nil || *page.Total != many {
+		t.Fatalf("the list after the dry run: %+v, %v", page, err)
+	}
+
+	proposals := 0
+	n.BeforePropose = func() error {
+		if proposals++; proposals == 2 { // The sessions are selected by now.
+			n.MustPropose(&logpb.Item{Kind: &logpb.Item_Claim{Claim: &logpb.Claim{Client: "app-0300", User: "app", Expiry: 60}}})
+		}
+		return nil
+	}
+	q.DryRun = false
+	asked := &api.Asked{Detail: q.AuditDetail()}
+	got, err := svc.EndSessions(api.WithAsked(t.Context(), asked), q)
+	if err != nil || got.Ended != many-1 || got.Kept != 2 || asked.Detail != "offline for 1h: 512 sessions, 1024 queued messages" {
+		t.Errorf("got %+v, %v, with the audit detail %q", got, err, asked.Detail)
+	}
+	if left := n.Store.Counts().Sessions; left != 3 || proposals != 5 {
+		t.Errorf("%d sessions are left after %d proposals, want 3 after 5", left, proposals)
+	}
+}
+
+func TestEndSessionsExplainsMistakes(t *testing.T) {
+	n := opstest.NewNode(t)
+	svc := &Service{Store: n.Store, Cluster: n.Cluster, Changes: n.Changes}
+	n.MustPropose(offlineSession("kept", "app", "plant/#"))
+	n.MustPropose(&logpb.Item{Kind: &logpb.Item_UserPut{UserPut: &logpb.UserPut{Name: "idle", Create: true}}})
+	for q, want := range map[api.SessionSelection]fault.Kind{
+		{}: fault.Invalid, {AwayFor: "soon"}: fault.Invalid, {AwayFor: "-1h"}: fault.Invalid, {User: "ap"}: fault.NotFound,
+		{User: "idle"}: "", {User: "app", AwayFor: "1h"}: "",
+	} {
+		if got, err := svc.EndSessions(t.Context(), q); fault.KindOf(err) != want || want == "" && err != nil || got.Ended != 0 {
+			t.Errorf("%+v: %+v, %v; want the error kind %q", q, got, err, want)
+		}
+	}
+}
+
+func TestInternalSessionsAreHiddenAndKept(t *testing.T) {
+	n := opstest.NewNode(t)
+	svc := &Service{Store: n.Store, Cluster: n.Cluster, Changes: n.Changes}
+	n.MustPropose(&logpb.Item{Kind: &logpb.Item_ConnectorPut{ConnectorPut: &logpb.ConnectorPut{Name: "sink"}}})
+	n.MustPropose(&logpb.Item{Kind: &logpb.Item_Claim{Claim: &logpb.Claim{Client: fsm.ImportClientPrefix + "a"}}})
+	n.MustPropose(offlineSession("worker", "", "$share/g/jobs"))
+	n.Publish("jobs", 1, time.Now())
+	page, err := svc.SessionPage(t.Context(), api.SessionQuery{Limit: 10})
+	if counted := svc.Counts(svc.InternalSessions()).ClientSessions; err != nil || len(page.Items) != 1 || *page.Total != 1 || counted != 1 {
+		t.Errorf("the list is %+v (%v), and %d sessions are counted", page, err, counted)
+	}
+	for _, client := range []string{fsm.ConnectorClient("sink"), fsm.RefusedClient("sink"), fsm.ImportClientPrefix + "a", "\x00$share/g/jobs"} {
+		if _, err := svc.EndSession(t.Context(), client); fault.KindOf(err) != fault.Conflict || n.Store.Session(client) == nil {
+			t.Errorf("ending %q: %v", client, err)
+		}
+	}
+}
