@@ -108,9 +108,6 @@ const (
 	// EventShareDropped (Client, Number) reports that messages of a share group were deleted with a subscription or
 	// a session. Client is the group's filter.
 	EventShareDropped
-	// EventSessionDropped (Client, Number) reports that queued messages were deleted with a session that expired, or
-	// that an operator ended.
-	EventSessionDropped
 	// EventDelayedLate (Message) reports that a delayed message was dropped because of delayed.max_late.
 	EventDelayedLate
 	// EventDelayedDenied (Message) reports that a delayed message was dropped because its publisher has lost access.

@@ -162,7 +162,6 @@ func (a *applier) applySessionEnd(c *logpb.SessionEnd, r *Result) {
 		a.publishEMQXDisconnected(s, ReasonSessionEnded, false)
 		a.devices.recordDisconnect(s, ReasonSessionEnded, nil)
 	}
-	s.reportDroppedQueue(a.batch)
 	a.devices.recordSessionEnd(s, SessionEndedByOperator)
 	a.endSession(s)
 }

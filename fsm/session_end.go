@@ -5,10 +5,7 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"github.com/mqcluster/mqcluster/fsm/logpb"
-	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
 // IsInternal reports whether the session belongs to a connector, an import or a share group, and not to a client.
@@ -41,47 +38,12 @@ func applySessionsEnd(a *applier, c *logpb.SessionsEnd, r *Result) {
 		}
 		brief := SessionBrief{Client: client, User: s.rec.User, Node: s.rec.Owner, Address: s.rec.Address, Since: s.rec.Since}
 		if r.Found[i] = brief.IsSelectedBy(c, a.now); r.Found[i] {
-			r.Count += s.reportDroppedQueue(a.batch)
+			count, err := s.countOwnQueue(a.db, s.subList())
+			r.Count, a.err = r.Count+count, cmp.Or(a.err, err)
 			a.devices.recordSessionEnd(s, SessionEndedByOperator)
 			a.endSession(s)
 		}
 	}
-}
-
-// reportDroppedQueue emits an EventSessionDropped for the queue of s, which is about to end, and returns its length.
-func (s *sess) reportDroppedQueue(b *batch) int {
-	count, err := s.countOwnQueue(b.db)
-	if b.err = cmp.Or(b.err, err); count > 0 {
-		b.emit(Event{Kind: EventSessionDropped, Client: s.client, Number: uint64(count)})
-	}
-	return count
-}
-
-// countOwnQueue counts the messages that would be deleted with s, once for each filter that they match. Those of share
-// groups are left out, because they stay with the group.
-func (s *sess) countOwnQueue(db pebble.Reader) (count int, err error) {
-	var it *pebble.Iterator
-	for _, n := range s.subList() {
-		f, from := n.filter, max(n.since, s.cursorPos())
-		if !n.hasQueue() || session.Pos(f.lastPos.Load()) <= from || f.group != nil && !isImportSub(n) {
-			continue
-		}
-		if it == nil {
-			if it, err = db.NewIter(nil); err != nil {
-				return 0, err
-			}
-			defer func() { err = errors.Join(err, it.Close()) }()
-		}
-		count++ // The first message counts even if its batch is not committed yet.
-		if it.SetBounds(postingKey(f.id, from+1), postingKey(f.id+1, 0)); it.First() {
-			first, _, err := parseTally(it.Value())
-			if err != nil {
-				return 0, err
-			}
-			count += int(max(f.posted.Load(), first) - first)
-		}
-	}
-	return count, nil
 }
 
 // CountOwnQueues counts the queued messages that would be deleted with these sessions. It may block on the disk.
@@ -93,7 +55,7 @@ func (s *Store) CountOwnQueues(clients []string) (total int, err error) {
 	defer func() { err = errors.Join(err, v.Close()) }()
 	for _, client := range clients {
 		if o := v.visible.session(client); o != nil {
-			count, err := o.countOwnQueue(v.snap)
+			count, err := o.countOwnQueue(v.snap, o.subList())
 			if err != nil {
 				return 0, err
 			}

@@ -40,7 +40,7 @@ func (r *tape) wantClientSessions(want ...string) {
 
 func (r *tape) droppedWithSessions() (messages uint64) {
 	for _, e := range r.events {
-		if e.Kind == EventSessionDropped {
+		if e.Kind == EventSessionEnded {
 			messages += e.Number
 		}
 	}

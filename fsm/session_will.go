@@ -47,7 +47,6 @@ func (a *applier) fireSessionTimer(client string, at int64) (fired bool) {
 	case s == nil || s.rec.Owner != "":
 		return false
 	case at == a.timers.expiryOf(s):
-		s.reportDroppedQueue(a.batch)
 		a.devices.recordSessionEnd(s, SessionExpired)
 		a.endSession(s)
 	case at == s.rec.WillAt:

@@ -147,7 +147,7 @@ func (o *ownedObjects) trafficCalls() map[string]tenantCall {
 		"ShowSession":      {request: o.offline, shows: o.marker},
 		"KickClient":       {request: o.online, prepare: o.addOnline},
 		"EndSession":       {request: o.offline, prepare: o.addOffline},
-		"EndSessions":      {request: api.SessionSelection{User: o.markedUser()}, prepare: o.addOffline},
+		"EndSessions":      {request: api.SessionSelection{AwayFor: "0s"}, shows: `"ended":1`, prepare: o.addOffline},
 		"PurgeSession":     {request: o.offline, prepare: o.addOffline},
 		"QueuedMessages":   {request: api.QueueQuery{Client: o.offline}, shows: o.marker},
 		"Receipts":         {request: api.ReceiptQuery{Client: o.offline}, shows: o.topic},

@@ -42,7 +42,6 @@ func TestExpirationAppliesToStoredSessions(t *testing.T) {
 		harness.Await(t, harness.Patience, func() bool {
 			return abandoned() == 0 && leader.Metric(`mqcluster_queue_dropped_total{reason="session_ended"}`) == 3
 		}, func() string { return leader.CLI("session", "list") })
-		harness.Says(t, leader.CLI("problems"), "deleted with a session")
 		harness.Says(t, leader.CLI("session", "list"), "online")
 	})
 }
