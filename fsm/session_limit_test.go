@@ -10,8 +10,8 @@ import (
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
-// abandon leaves an offline session that never expires, and subscribes to plant/#.
-func (r *tape) abandon(client, user string) {
+// leaveForGood leaves an offline session that never expires, and subscribes to plant/#.
+func (r *tape) leaveForGood(client, user string) {
 	r.t.Helper()
 	_, epoch := r.connect("a", &logpb.Claim{Client: client, User: user, Expiry: session.Never})
 	r.subscribe("a", client, epoch, 1, "plant/#")
@@ -49,8 +49,8 @@ func (r *tape) droppedWithSessions() (messages uint64) {
 
 func TestSessionLimitEndsStoredSessions(t *testing.T) {
 	r := newTape(t)
-	r.abandon("old", "")
-	r.abandon("returns", "")
+	r.leaveForGood("old", "")
+	r.leaveForGood("returns", "")
 	r.away("short", "other") // Its own interval is 100 s.
 	r.mustApply(&logpb.Item{Kind: &logpb.Item_SessionPut{SessionPut: &logpb.SessionPut{Client: "imported", Expiry: session.Never}}})
 	r.mustApply(&logpb.Item{Kind: &logpb.Item_ConnectorPut{ConnectorPut: &logpb.ConnectorPut{Name: "sink"}}})
@@ -87,7 +87,7 @@ func TestSessionLimitEndsStoredSessions(t *testing.T) {
 
 func TestRaisedSessionLimitRestoresTheExpiry(t *testing.T) {
 	r := newTape(t)
-	r.abandon("forever", "")
+	r.leaveForGood("forever", "")
 	r.away("own", "other")
 	r.mustApply(SessionLimitItem(10 * time.Second))
 	r.reopen() // The state now has no timer for the session's own interval.
@@ -120,14 +120,14 @@ func sessionsEndItem(user string, away time.Duration, clients ...string) *logpb.
 func TestSessionsEndChecksEachSession(t *testing.T) {
 	r := newTape(t)
 	for _, client := range []string{"gone", "back", "visited"} {
-		r.abandon(client, "app")
+		r.leaveForGood(client, "app")
 	}
-	r.abandon("other", "meter")
+	r.leaveForGood("other", "meter")
 	r.mustApply(&logpb.Item{Kind: &logpb.Item_ConnectorPut{ConnectorPut: &logpb.ConnectorPut{Name: "sink"}}})
 	r.publishToPlant(5)
 	r.elapse(time.Hour)
 	r.connect("a", &logpb.Claim{Client: "back", User: "app", Expiry: 60})
-	r.abandon("visited", "app")
+	r.leaveForGood("visited", "app")
 
 	got := r.admin("a", sessionsEndItem("app", time.Hour, "gone", "back", "visited", "other", "absent"))
 	if !slices.Equal(got.Found, []bool{true, false, false, false, false}) || got.Count != 5 || r.droppedWithSessions() != 5 {
@@ -178,8 +178,8 @@ func TestRemovingLeftoversNeedsItsLevel(t *testing.T) {
 
 // goldenLeftovers has the commands that remove abandoned sessions and old retained messages.
 func goldenLeftovers(r *tape) {
-	r.abandon("left-1", "")
-	r.abandon("left-2", "")
+	r.leaveForGood("left-1", "")
+	r.leaveForGood("left-2", "")
 	r.mustApply(sessionsEndItem("", 0, "left-1"))
 	r.mustApply(retainedDeleteItem(r.retainVersion("left/old", nil)))
 	r.mustApply(SessionLimitItem(90 * 24 * time.Hour))
