@@ -38,9 +38,11 @@ type deliveryTracking struct {
 // stored inline because the map would cost each message several cache misses.
 type inflightTable struct {
 	inlineID uint16 // 0 if inline is unused
-	moreLen  int32  // len(more), so that an empty map is never touched
-	inline   inflightMessage
-	more     map[uint16]inflightMessage
+	// freeWhenEmpty is set after the stored queue was read, because a map never shrinks.
+	freeWhenEmpty bool
+	moreLen       int32 // len(more), so that an empty map is never touched
+	inline        inflightMessage
+	more          map[uint16]inflightMessage
 }
 
 func (s *inflightTable) len() int {
@@ -79,7 +81,9 @@ func (s *inflightTable) remove(id uint16) {
 		return
 	}
 	delete(s.more, id)
-	s.moreLen = int32(len(s.more))
+	if s.moreLen = int32(len(s.more)); s.moreLen == 0 && s.freeWhenEmpty {
+		s.more, s.freeWhenEmpty = nil, false
+	}
 }
 
 func (s *inflightTable) all() iter.Seq2[uint16, inflightMessage] {

@@ -357,6 +357,9 @@ func (c *client) beginDelivery(m *outMessage) bool {
 			retained: m.retained, replayed: m.replayed, tracking: o.receipts.newTracking(m.m),
 		})
 	}
+	if m.read != nil && o.inflight.len() >= minInflightShare {
+		o.reads.setReader(true)
+	}
 	waits := m.qos2Logged && !resumed
 	if !waits && o.pending.q.len() == 0 {
 		return true

@@ -23,7 +23,10 @@ type readBudget struct {
 	// maxAhead limits ahead for any message, and maxSendable for one that its connection can send at once.
 	maxAhead, maxSendable int
 	ahead                 atomic.Int64
-	waiting, waits        atomic.Int64 // tickets that wait now, and that ever had to
+	// maxInflight is how many messages may be in flight to all readers, the connections with connReads.isReader.
+	maxInflight    int
+	readers        atomic.Int64
+	waiting, waits atomic.Int64 // tickets that wait now, and that ever had to
 
 	// The store loads a message before its size is known, so only a few reads may run at once.
 	queueTurns, retainedTurns chan struct{}
@@ -88,7 +91,7 @@ type poolUser struct {
 func newReadBudget(maxBytes, maxPacketSize int) *readBudget {
 	turns := min(max(maxBytes/maxPacketSize/2, 2), 64)
 	return &readBudget{
-		maxAhead: maxBytes / 8, maxSendable: maxBytes / 8 * 3,
+		maxAhead: maxBytes / 8, maxSendable: maxBytes / 8 * 3, maxInflight: maxBytes / 2 / entryOverhead,
 		medium:     readPool{maxBytes: max(maxBytes/8, 1), users: map[string]*poolUser{}},
 		large:      readPool{maxBytes: max(maxBytes/2, 1), users: map[string]*poolUser{}},
 		queueTurns: make(chan struct{}, turns), retainedTurns: make(chan struct{}, turns),
@@ -107,6 +110,15 @@ func (l *readBudget) reservedBytes() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return int(l.ahead.Load()) + l.medium.bytes + l.large.bytes
+}
+
+// minInflightShare is how many stored messages may always be in flight to a client. Mosquitto sends no more by default.
+const minInflightShare = 20
+
+// inflightShare returns how many messages may be in flight to one reader. An entry in a client's inflightTable has no
+// payload, but a thousand for each of thousands of devices would still take more memory than the whole budget.
+func (l *readBudget) inflightShare() int {
+	return max(l.maxInflight/int(max(l.readers.Load(), 1)), minInflightShare)
 }
 
 // reserveAhead reserves size bytes if that needs no waiting.

@@ -106,7 +106,7 @@ func (c *client) enqueueChunk(queued []fsm.Queued, at session.Pos, limit int, re
 	default:
 		o.readPos = max(o.readPos, at)
 		if o.lastUnread <= at {
-			o.behind = false
+			o.behind, o.inflight.freeWhenEmpty = false, true
 			c.discardResumed()
 		}
 		c.scheduleProgress()

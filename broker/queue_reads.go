@@ -2,6 +2,7 @@ package broker
 
 import (
 	"bytes"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -29,11 +30,15 @@ type connReads struct {
 	user   string
 	// room returns how many messages of a source the connection could send at once, and wake makes it look for work.
 	room func(readSource) int
-	wake func()
+	// allowed returns how many more messages the connection may have under readBudget.inflightShare.
+	allowed func() int
+	wake    func()
 
 	// isShort is set for a source whose last read ran out of memory, and tickets has its request for more, if any.
 	isShort [readSources]bool
 	tickets [readSources]*readTicket
+	// isReader is set from when stored messages fill minInflightShare until nothing is in flight.
+	isReader bool
 
 	bytes   int          // of the queued messages that have a storeRead, as heldBytes would count them
 	writing []*storeRead // the reads whose messages are in the running write
@@ -45,7 +50,13 @@ func (c *client) storeReads() *connReads {
 	if o.reads == nil {
 		o.reads = &connReads{
 			budget: c.b.reads, lock: &c.mu, user: c.shareName(),
-			room: func(from readSource) int { return o.sendableCount(from, c.window) },
+			room: func(from readSource) int { return min(o.sendableCount(from, c.window), o.reads.allowed()) },
+			allowed: func() int {
+				if c.inProcess != nil {
+					return math.MaxInt // A connector may need many messages before it can acknowledge the first.
+				}
+				return c.b.reads.inflightShare() - o.inflight.len() - o.queue.len()
+			},
 			wake: func() {
 				c.cond.Broadcast()
 				c.wakeWriter()
@@ -78,9 +89,21 @@ func (r *connReads) mayRead(from readSource) bool {
 
 // begin starts a read, which must be ended.
 func (r *connReads) begin(from readSource) *storeRead {
-	read := &storeRead{owner: r, from: from, room: r.room(from), refs: 1, ticket: r.tickets[from]}
+	read := &storeRead{owner: r, from: from, room: r.room(from), allowed: r.allowed(), refs: 1, ticket: r.tickets[from]}
 	r.tickets[from] = nil
 	return read
+}
+
+// setReader records whether the connection counts in readBudget.readers. It may be called on nil.
+func (r *connReads) setReader(is bool) {
+	if r == nil || is == r.isReader {
+		return
+	}
+	if r.isReader = is; is {
+		r.budget.readers.Add(1)
+	} else {
+		r.budget.readers.Add(-1)
+	}
 }
 
 // onReady wakes the connection for a ticket that has become ready.
@@ -135,10 +158,11 @@ func holdsUpOthers(c *client) bool {
 // storeRead is one read from the store, and the memory that is reserved for its messages until all have been written or
 // discarded. Only the reading goroutine changes it, except for refs, which client.mu guards.
 type storeRead struct {
-	owner  *connReads
-	from   readSource
-	room   int // connReads.room at the start
-	ticket *readTicket
+	owner   *connReads
+	from    readSource
+	room    int // connReads.room at the start
+	allowed int // connReads.allowed at the start
+	ticket  *readTicket
 	// isRetainedQoS2 means that each connection stores its own copy of a QoS 2 message in the Raft log.
 	isRetainedQoS2 bool
 
@@ -170,7 +194,8 @@ func (read *storeRead) keep(pos session.Pos, m *session.Message) (take, more boo
 	}
 	read.count++
 	read.bytes += key.size
-	read.isCut = read.isPooled || read.bytes >= chunkBytes
+	read.isShort = read.isShort || read.count >= read.allowed
+	read.isCut = read.isPooled || read.count >= read.allowed || read.bytes >= chunkBytes
 	return true, !read.isCut
 }
 
@@ -270,6 +295,7 @@ func (o *outgoing) releaseReads() {
 		o.reads.budget.cancel(t)
 		o.reads.tickets[from] = nil
 	}
+	o.reads.setReader(false)
 	for i := range o.qos0.len() {
 		o.qos0.at(i).read.remove(o.qos0.at(i).m)
 	}

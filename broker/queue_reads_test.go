@@ -216,6 +216,33 @@ func testUnacknowledgingFleetHoldsUpNobody(t *testing.T) {
 	}
 }
 
+func TestFleetSharesTheMessagesInFlight(t *testing.T) {
+	onVirtualTime(t, testFleetSharesTheMessagesInFlight)
+}
+func testFleetSharesTheMessagesInFlight(t *testing.T) {
+	const devices, count = 30, 300
+	n := sharing(t, Config{MaxBacklog: fleetBudget / 4})
+	for i := range devices {
+		connect(t, n, 5, fmt.Sprint("d", i), persistent).subscribe(sub("t", 1)).disconnect()
+	}
+	sent := connect(t, n, 5, "publisher").publishNumbered("t", count, 10)
+	var all []*peer
+	for i := range devices {
+		all = append(all, connect(t, n, 5, fmt.Sprint("d", i), persistent))
+		synctest.Wait()
+	}
+	if got := len(all[devices-1].in); got == 0 || got > 2*minInflightShare {
+		t.Errorf("%d messages are in flight to the last device", got)
+	}
+	for _, device := range all {
+		device.wantMessages("t", sent...)
+	}
+	wantEmptyBacklog(t, n)
+	if synctest.Wait(); n.broker.reads.readers.Load() != 0 {
+		t.Error("devices that have caught up still count")
+	}
+}
+
 func TestEndedConnectionsLeaveTheBudget(t *testing.T) {
 	for name, end := range map[string]func(*testing.T, *node, int, *peer){
 		"closed": func(_ *testing.T, _ *node, _ int, device *peer) { device.conn.Close() },
