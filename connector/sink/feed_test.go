@@ -310,6 +310,39 @@ func TestFilteredMessagesDoNotKeepAStall(t *testing.T) {
 	}
 }
 
+func TestBrokenTargetBehindAFilterSetsNothingAside(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		broken := true
+		r := newRig(t, 5000, nil)
+		r.answer = func(batch []Message) error {
+			each := make(Outcomes, len(batch))
+			r.with(func() {
+				for i, m := range batch {
+					if string(m.Payload) == "normal" {
+						each[i] = ErrFiltered
+					} else if broken {
+						each[i] = &RejectedError{Reason: errors.New("no partition")}
+					}
+				}
+			})
+			return each
+		}
+		const passing, every = 60, maxHeld / 40
+		for _, high := range numbered("high", passing) {
+			r.publish(append([]string{high}, slices.Repeat([]string{"normal"}, every-1)...)...)
+		}
+		r.run()
+		time.Sleep(3 * maxProbeDelay)
+		r.with(func() { broken = false })
+		time.Sleep(3 * maxProbeDelay)
+		r.with(func() {
+			if len(r.taken) != passing || len(r.aside) != 0 {
+				t.Errorf("%d messages were delivered, and %d set aside", len(r.taken), len(r.aside))
+			}
+		})
+	})
+}
+
 func TestRepairIsNoticedBehindABadMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, 100, takesNothing)

@@ -106,9 +106,8 @@ func (f *Feed) rejectOrProbe(ctx context.Context) error {
 		}
 	}
 	// Messages that were filtered or set aside wait behind the suspected ones. If they fill the limit, the one that
-	// the target would accept is never read.
-	crowdedOut := len(held) < len(f.unacked)/2 && f.isAtHoldLimit()
-	if !f.run.isStalled() || len(held) == 0 || crowdedOut {
+	// the target would accept is never read. A target that has rejected later messages too is still taken to be broken.
+	if !f.run.isStalled() || len(held) == 0 || held[len(held)-1] < len(f.unacked)/2 && f.isAtHoldLimit() {
 		for _, i := range held {
 			f.unacked[i].state = rejected
 		}
