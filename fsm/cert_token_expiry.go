@@ -1,6 +1,11 @@
 package fsm
 
-import "time"
+import (
+	"slices"
+	"time"
+
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+)
 
 // Expired certificates and tokens are removed when new ones are stored, so that their tables do not grow
 // without limit. Older members keep them, so this depends on the feature level.
@@ -17,10 +22,19 @@ func (ct *certTable) dropExpiredCerts(issuedAt int64) {
 	}
 	before := min(issuedAt, ct.now/1000) - int64(expiredRetention/time.Second)
 	for serial, c := range ct.bySerial {
-		if !c.Revoked && c.NotAfter < before {
+		if !c.Revoked && c.NotAfter < before && (ct.reached < LevelV070 || !ct.isLastMeshCert(c)) {
 			ct.deleteCert(serial)
 		}
 	}
+}
+
+// isLastMeshCert reports whether no mesh certificate of the same node expires after c. A voter can extend that one itself
+// however long ago it expired, so its record must stay for a removal of the node to revoke.
+func (ct *certTable) isLastMeshCert(c *logpb.Cert) bool {
+	return c.Kind == CertKindNode && !slices.ContainsFunc(ct.serials[c.Subject], func(serial string) bool {
+		other := ct.bySerial[serial]
+		return other.Kind == CertKindNode && other.NotAfter > c.NotAfter
+	})
 }
 
 // dropExpiredTokens deletes long-expired join tokens and enrolment codes.

@@ -194,6 +194,23 @@ func TestCertificatesAreListedByName(t *testing.T) {
 	}
 }
 
+func TestLastMeshCertificateOfANodeCanStillBeRevoked(t *testing.T) {
+	for level, kept := range map[uint32]bool{levelV060: false, LevelV070: true} {
+		r := newTapeAt(t, level)
+		issue := func(serial, node string) {
+			r.stamp += 2 * expiredRetention.Milliseconds()
+			put := &logpb.CertPut{Serial: serial, Subject: node, Kind: CertKindNode, NotBefore: r.stamp / 1000, NotAfter: r.stamp/1000 + 1}
+			r.mustApply(&logpb.Item{Kind: &logpb.Item_CertPut{CertPut: put}})
+		}
+		issue("1", "b")
+		issue("2", "b")
+		issue("3", "a")
+		wantValue(t, r.store.Cert("1") != nil, false)
+		wantValue(t, r.store.Cert("2") != nil, kept)
+		r.same()
+	}
+}
+
 func TestPasswordGainsNoRightsOfAnother(t *testing.T) {
 	with := func(role string) *logpb.Origin { return &logpb.Origin{Source: auth.FromHTTP, Roles: []string{role}} }
 	for name, raise := range map[string]func(second uint64) *logpb.UserLearn{
