@@ -492,6 +492,9 @@ func goldenFailures(r *tape) {
 	epoch = r.connectDevice("a", "f-new", "dev1", "offline")
 	r.release("a", &logpb.Release{Client: "f-new", Epoch: epoch, Will: true, Grace: 60})
 	r.release("a", &logpb.Release{Client: "f-new", Epoch: epoch, WithdrawWill: true})
+	r.connectDevice("a", "f-back", "dev1", "offline")
+	epoch = r.connectDevice("a", "f-abandoned", "dev1", "offline")
+	r.release("a", &logpb.Release{Client: "f-abandoned", Epoch: epoch, Will: true, UnconfirmedSince: new(uint64(0))})
 	p.leave("f-worker", ReasonClosed)
 }
 

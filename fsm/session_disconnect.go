@@ -48,7 +48,7 @@ func (a *applier) applyRelease(c *logpb.Release, next *logpb.Claim, r *Result) {
 	d := disconnectOptions{fireWill: c.Will, grace: c.Grace, aliveUntil: c.Applied}
 	if c.UnconfirmedSince != nil && a.reached >= LevelV070 {
 		reviseUnconfirmedWill(a, s, *c.UnconfirmedSince)
-		d.aliveUntil = a.index // If the will has a delay of its own, a later arrival cancels it too.
+		d.aliveUntil = cmp.Or(c.Applied, a.index) // If the will has a delay of its own, a later arrival cancels it too.
 	}
 	a.setOffline(s, d)
 }

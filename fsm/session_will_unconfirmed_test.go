@@ -82,6 +82,19 @@ func TestOneReturnCancelsSeveralUnconfirmedLogins(t *testing.T) {
 	}
 }
 
+// A slow login is also marked as unconfirmed if it was real, and then keeps what its disconnect record says.
+func TestDelayedWillOfAnUnconfirmedLoginKeepsANewerStatus(t *testing.T) {
+	r := newTape(t)
+	epoch := r.connectDevice("b", "slow", "", "offline")
+	applied := r.index
+	_, next := r.connect("a", &logpb.Claim{Client: "without a will"})
+	r.retain("a", "without a will", next, "state", "online")
+	r.release("b", &logpb.Release{Client: "slow", Epoch: epoch, Will: true, Grace: 60, Applied: applied, UnconfirmedSince: &applied})
+	if got := r.statusMessages(); !slices.Equal(got, []string{"offline"}) {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestArrivalCancelsTheWillDelayOfAnUnconfirmedLogin(t *testing.T) {
 	r := newTape(t)
 	_, epoch := r.connect("b", &logpb.Claim{Client: "abandoned", Expiry: 600, Will: &logpb.Will{Topic: "state", Payload: []byte("offline"), Delay: 30}})
