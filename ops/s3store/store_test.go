@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/minio/minio-go/v7"
+
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/fsm/backup"
 	"github.com/mqcluster/mqcluster/test/support/require"
@@ -40,7 +42,7 @@ func writeZeros(size int, result error) func(io.Writer) error {
 }
 
 func TestFailedSourceCreatesNoObject(t *testing.T) {
-	for size, want := range map[int]string{0: "", partSize: "", partSize + 1: "POST PUT DELETE "} {
+	for size, want := range map[int]string{0: "", smallPartSize: "", smallPartSize + 1: "POST PUT DELETE "} {
 		requests := make(chan string, 10)
 		s := storeAt(t, func(w http.ResponseWriter, r *http.Request) {
 			requests <- r.Method + " "
@@ -54,6 +56,30 @@ func TestFailedSourceCreatesNoObject(t *testing.T) {
 		if !errors.Is(err, io.ErrUnexpectedEOF) || got.String() != want {
 			t.Errorf("%d bytes: got the requests %q and %v", size, &got, err)
 		}
+	}
+}
+
+func TestPartsHoldATebibyte(t *testing.T) {
+	var total int64
+	for sent := range maxParts {
+		size := partSize(sent)
+		if size < 5<<20 || size > 128<<20 { // S3's minimum, and the memory that the manual states
+			t.Fatalf("part %d has %d bytes", sent+1, size)
+		}
+		total += int64(size)
+	}
+	if total < 1<<40 {
+		t.Errorf("a file can have only %d GiB", total>>30)
+	}
+}
+
+func TestUploadChangesToLargeParts(t *testing.T) {
+	s := storeAt(t, func(http.ResponseWriter, *http.Request) {}).(*store)
+	require.NoError(t, s.connect())
+	u := upload{store: s, bucket: "bucket", key: "a", id: "1", parts: make([]minio.CompletePart, smallParts-1)}
+	require.NoError(t, writeZeros(2*smallPartSize+1, nil)(&u))
+	if len(u.parts) != smallParts || len(u.buffer) != smallPartSize+1 || cap(u.buffer) != largePartSize {
+		t.Errorf("%d parts are sent, and the buffer has %d of %d bytes", len(u.parts), len(u.buffer), cap(u.buffer))
 	}
 }
 

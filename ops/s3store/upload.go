@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,9 +16,12 @@ import (
 )
 
 const (
-	// partSize is how much of a file is in memory at a time. With maxParts, which S3 sets, it allows 78 GiB.
-	partSize = 8 << 20
-	maxParts = 10_000
+	// A part is how much of a file is in memory at a time. S3 sets maxParts, and the file's size is not known in advance, so
+	// the parts become large after the first smallParts (11.7 GiB). That allows 1,074 GiB.
+	smallPartSize = 8 << 20
+	largePartSize = 128 << 20
+	smallParts    = 1500
+	maxParts      = 10_000
 	// abortTimeout limits the removal of a failed upload, which Prepare repeats.
 	abortTimeout = 5 * time.Second
 )
@@ -67,12 +71,23 @@ type upload struct {
 	err         error
 }
 
+// partSize returns the size of the part that follows the given number of parts.
+func partSize(sent int) int {
+	if sent < smallParts {
+		return smallPartSize
+	}
+	return largePartSize
+}
+
 func (u *upload) Write(p []byte) (written int, _ error) {
 	for written < len(p) && u.err == nil {
-		if len(u.buffer) == partSize {
-			u.err = u.sendPart()
+		if len(u.buffer) == partSize(len(u.parts)) {
+			if u.err = u.sendPart(); u.err != nil {
+				break
+			}
+			u.buffer = slices.Grow(u.buffer, partSize(len(u.parts))) // Growing by append would need twice the memory.
 		}
-		n := min(len(p)-written, partSize-len(u.buffer))
+		n := min(len(p)-written, partSize(len(u.parts))-len(u.buffer))
 		u.buffer = append(u.buffer, p[written:written+n]...)
 		written += n
 	}
