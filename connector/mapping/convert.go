@@ -50,6 +50,9 @@ func (how converter) convert(v Value, k Kind) (Value, error) {
 	case String:
 		return textValue(v.Text())
 	case JSON:
+		if (v.kind == Float || v.kind == Decimal) && strings.HasSuffix(v.Text(), "Infinity") {
+			return Value{}, errInfinityInJSON
+		}
 		if v.kind != Bytes {
 			return JSONValue(string(v.AppendJSON(nil))), nil
 		}

@@ -2,6 +2,7 @@ package mapping
 
 import (
 	"encoding/json"
+	"errors"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -13,6 +14,8 @@ import (
 
 // ErrNotJSON means that a field refers to the inside of a payload that is not JSON.
 var ErrNotJSON = fault.ValueNotJSON.New()
+
+var errInfinityInJSON = errors.New("JSON has no infinity")
 
 // document is a JSON payload, in which placeholders replace any bare NaN or Infinity that the device wrote.
 type document struct {
@@ -96,18 +99,24 @@ func quotedLength(text string) int {
 	return len(text)
 }
 
-// jsonValue returns a fragment of the document as a Value of kind JSON, with null for each placeholder.
+// jsonValue returns a fragment of the document as a Value of kind JSON, with null for each NaN. An infinity is a
+// reading that null would lose, so it is an error.
 func (d document) jsonValue(part string) (Value, error) {
 	if !utf8.ValidString(part) {
 		return Value{}, errNotText
 	}
+	hasInfinity := false
 	if d.hasNonFinite {
 		part = ReplaceTokens(part, func(word string) string {
-			if fromPlaceholder(word) != word {
+			if word == placeholderNaN {
 				return "null"
 			}
+			hasInfinity = hasInfinity || fromPlaceholder(word) != word
 			return word
 		})
+	}
+	if hasInfinity {
+		return Value{}, errInfinityInJSON
 	}
 	return JSONValue(part), nil
 }

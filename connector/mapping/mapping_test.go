@@ -101,6 +101,13 @@ func TestRows(t *testing.T) {
 		{`fields: {v: {from: payload, decimal: ","}}`, `1.234`, `{"v":1234}`},
 		{`fields: {v: {from: payload.v, decimal: ","}}`, `{"v":1.234}`, `{"v":1.234}`},
 
+		{`fields: {v: payload.v json}`, `{"v":[NaN,"Infinity"],"w":Infinity}`, `{"v":[null,"Infinity"]}`},
+		{`fields: {v: payload.v json}`, `{"v":[1,-Infinity]}`, `rejected: v: "[1,-Infinity]": JSON has no infinity`},
+		{`fields: {v: payload.v json}`, `{"v":Infinity}`, `rejected: v: "Infinity": JSON has no infinity`},
+		{`fields: {v: payload json}`, `[inf]`, `rejected: v: "[inf]": JSON has no infinity`},
+		{`fields: {v: {from: payload.v, required: false}}`, `{"v":[inf]}`, `{"v":null} ! v: "[Infinity]": JSON has no infinity`},
+		{`fields: {v: payload}`, `[inf]`, `{"v":"[inf]"}`},
+
 		{`fields: {v: {from: payload.v, required: true}}`, `{}`, `rejected: v: the value is missing`},
 		{`fields: {time: payload.ts}`, `{"ts":"noon"}`, `rejected: time: "noon": ` + errNotTime.Error()},
 		{`fields: {time: {from: payload.ts, required: false}}`, `{}`, `{"time":null}`},

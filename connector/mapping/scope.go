@@ -78,8 +78,10 @@ func (s *scope) readField(f *field) (v Value, text string, err error) {
 	if err != nil {
 		return v, s.payload, err
 	}
-	v, err = s.doc.typedValue(found)
-	return v, found.Raw, err
+	if v, err = s.doc.typedValue(found); err != nil {
+		return v, ReplaceTokens(found.Raw, fromPlaceholder), err
+	}
+	return v, found.Raw, nil
 }
 
 // errorExample returns the input to quote when e fails: the current item if e uses it, or else the payload.
