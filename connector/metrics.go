@@ -15,7 +15,7 @@ type collector struct {
 	m                                        *Manager
 	running, backlog, age, refused, messages *prometheus.Desc
 	paused, rejecting, limit, outcomes       *prometheus.Desc
-	unreadable                               *prometheus.Desc
+	unreadable, notForwarded                 *prometheus.Desc
 }
 
 func newCollector(m *Manager) collector {
@@ -23,22 +23,23 @@ func newCollector(m *Manager) collector {
 		return prometheus.NewDesc("mqcluster_connector_"+name, help, append([]string{"connector"}, labels...), nil)
 	}
 	return collector{
-		m:          m,
-		running:    desc("running", "1 while this node runs the connector and its target is healthy."),
-		backlog:    desc("backlog_messages", "Messages queued for the connector."),
-		age:        desc("backlog_age_seconds", "Age of the oldest message queued for the connector."),
-		refused:    desc("refused_messages", "Messages that the connector could not deliver and has kept."),
-		paused:     desc("paused", "1 while the connector is paused."),
-		rejecting:  desc("rejecting", "1 while this node runs the connector and its target rejects every message."),
-		limit:      desc("limit_messages", "Maximum number of messages that can be queued for the connector. +Inf means no limit."),
-		outcomes:   desc("outcome_messages", "Connector messages that were delivered, expired or dropped; the value is the same on every node. Filtered messages count as delivered.", "outcome"),
-		unreadable: desc("unreadable_values_total", "Values that the mapping could not read since the connector started on this node."),
-		messages:   desc("messages_total", "Messages delivered out of and into the cluster since the connector started on this node.", "direction"),
+		m:            m,
+		running:      desc("running", "1 while this node runs the connector and its target is healthy."),
+		backlog:      desc("backlog_messages", "Messages queued for the connector."),
+		age:          desc("backlog_age_seconds", "Age of the oldest message queued for the connector."),
+		refused:      desc("refused_messages", "Messages that the connector could not deliver and has kept."),
+		paused:       desc("paused", "1 while the connector is paused."),
+		rejecting:    desc("rejecting", "1 while this node runs the connector and its target rejects every message."),
+		limit:        desc("limit_messages", "Maximum number of messages that can be queued for the connector. +Inf means no limit."),
+		outcomes:     desc("outcome_messages", "Connector messages that were delivered, expired or dropped; the value is the same on every node. Filtered messages count as delivered.", "outcome"),
+		unreadable:   desc("unreadable_values_total", "Values that the mapping could not read since the connector started on this node."),
+		notForwarded: desc("not_forwarded_total", "Messages in either direction that a bridge has filtered out since it started on this node."),
+		messages:     desc("messages_total", "Messages delivered out of and into the cluster since the connector started on this node.", "direction"),
 	}
 }
 
 func (c collector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.running, c.backlog, c.age, c.refused, c.messages, c.paused, c.rejecting, c.limit, c.outcomes, c.unreadable} {
+	for _, d := range []*prometheus.Desc{c.running, c.backlog, c.age, c.refused, c.messages, c.paused, c.rejecting, c.limit, c.outcomes, c.unreadable, c.notForwarded} {
 		ch <- d
 	}
 }
@@ -69,6 +70,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		}
 		ch <- prometheus.MustNewConstMetric(c.messages, prometheus.CounterValue, float64(s.Out), s.Name, "out")
 		ch <- prometheus.MustNewConstMetric(c.messages, prometheus.CounterValue, float64(s.In), s.Name, "in")
+		ch <- prometheus.MustNewConstMetric(c.notForwarded, prometheus.CounterValue, float64(s.NotForwarded), s.Name)
 		var unreadable int64
 		for _, u := range s.Unreadable {
 			unreadable += u.Count

@@ -188,6 +188,10 @@ func (r *runner) newBridge(s *spec.Spec) *bridge.Bridge {
 		Reject: r.rejectForBridge, OnRejecting: r.status.setRejecting, PreviousRules: previousRules(r.storedConnector()),
 		OnForwarded: r.countForwarded, OnReady: r.reportConnected, Migration: r.migration, Stop: r.stopping.Done(),
 		Store: r.m.Store, History: r.reuseRetainedHistory(s.MQTT), DefinedAt: session.Pos(r.version), OnSessionLost: r.status.recordSessionLost,
+		OnFiltered: r.status.countFiltered,
+		SaveFiltered: func(ctx context.Context, positions []uint64) error {
+			return r.proposeSettlement(ctx, &logpb.Settlement{Filtered: positions})
+		},
 		RemoteState: func() *logpb.Remote { return r.storedConnector().GetRemote() },
 		SaveRemoteState: func(ctx context.Context, remote *logpb.Remote) error {
 			return r.proposeNote(ctx, &logpb.ConnectorNote{Remote: remote})

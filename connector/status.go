@@ -134,6 +134,8 @@ func (s *runStatus) countForwarded(w spec.Direction) {
 	s.withLock(func() { s.run.In++ })
 }
 
+func (s *runStatus) countFiltered() { s.withLock(func() { s.run.NotForwarded++ }) }
+
 // recordSessionLost records that a bridge's remote broker no longer had the bridge's session.
 func (s *runStatus) recordSessionLost() {
 	s.withLock(func() {

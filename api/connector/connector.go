@@ -43,6 +43,9 @@ type Run struct {
 	SessionLost time.Time `json:"session_lost,omitzero"`
 	Out         int64     `json:"messages_out"` // messages sent to the target since it started on this node
 	In          int64     `json:"messages_in"`  // messages received from the target since then
+	// Messages in either direction that a bridge has filtered out since then: they would loop, match no topic line, or are
+	// retained values that the other side has already or has replaced.
+	NotForwarded int64 `json:"not_forwarded,omitempty"`
 	// How many of messages_out were QoS 0 and not queued, so that an outage would have lost them.
 	Unqueued  int64   `json:"unqueued"`
 	Rate      float64 `json:"messages_per_s"`      // messages per second
@@ -107,7 +110,7 @@ type Counts struct {
 	Rejected  int64     `json:"rejected"`           // messages that were set aside and are still stored
 	Expired   int64     `json:"expired"`            // messages that exceeded their message expiry or queue.max_age
 	Dropped   int64     `json:"dropped"`            // messages dropped by a queue limit or by an operator
-	Filtered  int64     `json:"filtered"`           // messages counted as delivered that the mapping filtered out
+	Filtered  int64     `json:"filtered"`           // messages counted as delivered that the mapping or the bridge filtered out
 	Since     time.Time `json:"since"`              // when counting began
 	LastDrop  time.Time `json:"last_drop,omitzero"` // when a queue limit last dropped messages
 }

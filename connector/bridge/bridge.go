@@ -40,6 +40,10 @@ type Bridge struct {
 	PreviousRules []spec.Rules
 	// OnForwarded is called for each message that has reached the other side.
 	OnForwarded func(w spec.Direction, topic string)
+	// OnFiltered is called for each message that is not forwarded on purpose, in either direction.
+	OnFiltered func()
+	// SaveFiltered counts such messages of the connector's queue, and blocks until that is in the Raft log.
+	SaveFiltered func(ctx context.Context, positions []uint64) error
 	// OnReady is called when messages start to flow. problem explains why some do not, or is nil.
 	OnReady func(problem error)
 	// Closing Stop makes the bridge complete its in-flight messages and disconnect.
@@ -63,8 +67,9 @@ type Bridge struct {
 	singleLogin    bool          // listRetained has failed with errSingleLogin.
 	suspect        suspectTracker
 	rejections     rejectionRun
-	pubrelFailures int  // consecutive connections that ended with an unanswered PUBREL
-	swapSent       bool // swapFilters has sent its SUBSCRIBE.
+	pubrelFailures int         // consecutive connections that ended with an unanswered PUBREL
+	swapSent       bool        // swapFilters has sent its SUBSCRIBE.
+	filteredUpTo   session.Pos // the last position that SaveFiltered has counted
 	backlog        retainedBacklog
 	progress       resendProgress
 	stalled        atomic.Bool // The last connection stalled, and nothing has been acknowledged since.

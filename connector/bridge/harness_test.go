@@ -101,6 +101,9 @@ type rig struct {
 
 	seen    []string // what the other broker took, this cluster got, and the bridge reported
 	problem error
+
+	notForwarded  int
+	savedFiltered []uint64
 }
 
 func rigged(t *testing.T, keys string, test func(r *rig)) {
@@ -117,6 +120,11 @@ func rigged(t *testing.T, keys string, test func(r *rig)) {
 			SaveRemoteState: func(_ context.Context, remote *logpb.Remote) error { r.with(func() { r.remote = remote }); return nil },
 			Reject: func(_ context.Context, m Rejection) error {
 				r.with(func() { r.note("refused %s", m.Message.Topic) })
+				return nil
+			},
+			OnFiltered: func() { r.with(func() { r.notForwarded++ }) },
+			SaveFiltered: func(_ context.Context, positions []uint64) error {
+				r.with(func() { r.savedFiltered = append(r.savedFiltered, positions...) })
 				return nil
 			},
 			OnReady:       func(problem error) { r.with(func() { r.problem = problem }) },
@@ -247,6 +255,7 @@ func (r *rig) store(m *session.Message) {
 func (r *rig) deliver(m *session.Message, pos session.Pos) {
 	told := *m
 	told.Properties = codec.AppendOrigin(nil, codec.Origin{Pos: pos, Stamp: m.Stamp, QoS: m.QoS, Publisher: m.Publisher, Deadline: m.Deadline})
+	told.Properties = append(told.Properties, m.Properties...)
 	r.near.out <- codec.AppendPublish(nil, 5, &told, codec.PublishOptions{QoS: m.QoS, Retain: m.Retain, PacketID: uint16(pos)})
 }
 

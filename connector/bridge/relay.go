@@ -34,6 +34,7 @@ type Relay struct {
 	outSubs       []session.Subscription // the filters of the connector's local session
 	mig           migrationConn
 	requests      sockets.Withdrawer
+	filtered      chan filteredMessage // for filteredLoop
 
 	// State of setUp. spareIDs are packet IDs that are unused until it returns.
 	spareIDs             []uint16
@@ -107,7 +108,7 @@ func (b *Bridge) Connect(ctx context.Context) (*Relay, error) {
 	return &Relay{
 		Bridge: b, link: l, outSubs: b.Spec.Subscriptions(spec.Out), copied: map[session.Pos]bool{}, qos0: qos0Progress{moved: make(chan struct{}, 1)},
 		responses: make(chan []byte, 1), resendAcks: make(chan codec.AckPacket, l.ReceiveMaximum), ponged: make(chan struct{}, 1),
-		mig: migrationConn{checkDue: make(chan struct{}, 1)},
+		mig: migrationConn{checkDue: make(chan struct{}, 1)}, filtered: make(chan filteredMessage, maxFilteredBatch),
 	}, nil
 }
 
@@ -135,6 +136,7 @@ func (r *Relay) Run(conn SessionConn) error {
 		parts.Go(func() { cancel(r.forwardLoop(ctx, &r.remote, &r.local)) })
 		parts.Go(func() { cancel(r.setUpAndServe(ctx)) })
 		parts.Go(func() { cancel(r.rejectionLoop(ctx)) })
+		parts.Go(func() { cancel(r.filteredLoop(ctx)) })
 		parts.Go(func() { cancel(r.keepAliveLoop(ctx)) })
 		parts.Go(func() { cancel(r.stopGracefully(ctx)) })
 		if r.Migration != nil {
@@ -262,7 +264,7 @@ func (r *Relay) relayPublish(ctx context.Context, out []byte, k packet, truncate
 		return nil, err
 	}
 	if m == nil {
-		return out, k.from.ackDropped(p.QoS, p.PacketID)
+		return out, r.ackFiltered(ctx, k.from, &p)
 	}
 	o := codec.PublishOptions{QoS: p.QoS, Dup: p.Dup, Retain: m.Retain, PacketID: p.PacketID, Expiry: p.Expiry, HasExpiry: p.HasExpiry}
 	if o.QoS == 2 && k.to == &r.remote && r.shouldDowngrade(src.Topic) {
@@ -307,15 +309,21 @@ func (r *Relay) translate(k packet, p *codec.PublishPacket, src *session.Message
 	v := forward
 	switch {
 	case p.Retain && k.from == &r.remote && r.consumeSample(src, !fresh):
-		v = drop
+		return nil, nil // The bridge has asked for this copy itself, so it is not counted.
 	case !wanted || !p.Retain:
 	case k.from == &r.remote:
 		v, err = r.decideIncoming(src, topic, !fresh)
 	case fresh:
 		v, err = r.decideOutgoing(src, origin)
 	}
-	if err != nil || !wanted || !fresh || v == drop {
+	if err != nil {
 		return nil, err
+	}
+	if !wanted || !fresh || v == drop {
+		if r.Migration == nil || !IsTestTopic(p.Topic) {
+			r.OnFiltered()
+		}
+		return nil, nil
 	}
 	return &session.Message{Topic: topic, Payload: p.Payload, Properties: properties, Retain: p.Retain && v == forward}, nil
 }

@@ -122,6 +122,9 @@ func printConnector(r *cli.Remote, s *connector.State) {
 	}
 	if s.Kind == "mqtt" {
 		line("carried", "%d out, %d in; %.0f per second", s.Out, s.In, s.Rate)
+		if s.NotForwarded > 0 {
+			line("left out", "%d in either direction: they would loop, match no topic line, or are outdated or repeated retained values", s.NotForwarded)
+		}
 	} else {
 		line("written", "%d; %.0f per second", s.Out, s.Rate)
 		line("QoS 0", "queued for %s; %.1f%% of written messages were not queued and would be lost in an outage",
