@@ -233,6 +233,7 @@ func TestRolesOfRoutes(t *testing.T) {
 		"POST /v1/session/purge":             api.RoleOperator,
 		"GET /v1/sessions/{client}/messages": api.RoleOperator,
 		"GET /v1/shares/{name}/refused":      api.RoleOperator, "POST /v1/shares/{name}/retry": api.RoleOperator, "POST /v1/shares/{name}/discard": api.RoleOperator,
+		"POST /v1/delayed/clear-overdue": api.RoleOperator, "POST /v1/delayed/publish": api.RoleOperator,
 		"POST /v1/delayed/clear": api.RoleOperator, "POST /v1/retained/clear": api.RoleOperator,
 		"POST /v1/sessions/end": api.RoleOperator, "POST /v1/retained/clear-old": api.RoleOperator,
 		"POST /v1/trace": api.RoleOperator, "GET /v1/debug/{what}": api.RoleOperator, "GET /v1/verify": api.RoleOperator, "POST /v1/verify": api.RoleOperator,

@@ -146,6 +146,7 @@ func TestTroubles(t *testing.T) {
 		{"one again and again", [2]problems.Trouble{trouble(problems.WrongPassword, 1, 2), trouble(problems.WrongPassword, 1, 1)}, "warning clients_refused: 1 device is being refused, wrong"},
 		{"a queue", [2]problems.Trouble{trouble(problems.QueueFull, 1, 1702)}, "warning messages_dropped: 1702 messages dropped for 1 device (queue full"},
 		{"a share group", [2]problems.Trouble{trouble(problems.ShareFull, 1, 9)}, "warning messages_dropped: 9 messages dropped for 1 share group (backlog"},
+		{"overdue", [2]problems.Trouble{trouble(problems.DelayedLate, 1, 2)}, "warning messages_dropped: 2 messages of 1 device not published (a delayed"},
 		{"twins", [2]problems.Trouble{trouble(problems.DuplicateID, 1, 3)}, "warning client_id_flaps: 1 client ID repeatedly connected and took over an existing connection, which happens when two devices share a client ID: dev0."},
 		{"who scans ports", [2]problems.Trouble{trouble("protocol", 9, 9)}, "notice clients_refused: 9 devices"},
 		{"what waits and is not lost", [2]problems.Trouble{trouble("message_rate", 9, 900)}, ""},

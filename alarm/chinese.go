@@ -251,7 +251,8 @@ var chinese = map[string]string{
 	"messages do not get through to %s (%s)": "消息无法送达 %s（%s）",
 	"the workers of %s keep disconnecting while they process a message": "" +
 		"%s的成员在处理消息时反复断开连接",
-	"%s dropped for %s (%s)": "%[2]s的 %[1]s被丢弃（%[3]s）",
+	"%s of %s not published (%s)": "%[2]s的 %[1]s未发布（%[3]s）",
+	"%s dropped for %s (%s)":      "%[2]s的 %[1]s被丢弃（%[3]s）",
 	"%s repeatedly connected and took over an existing connection, which happens when two devices share a client ID": "" +
 		"%s 反复连接并接管已有的连接，这通常是因为两台设备使用了相同的客户端 ID",
 	"%s is being refused, %s":             "%s正被拒绝（%s）",

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"sync/atomic"
 	"time"
 )
@@ -97,3 +98,10 @@ func (r AuditRecord) Matches(text string) bool {
 
 // PageKey puts the newest record first, so that new records do not shift the pages.
 func (r AuditRecord) PageKey() string { return fmt.Sprintf("%016x", ^r.Index) }
+
+// AuditCount puts the number of messages that the request of ctx affects into its audit record.
+func AuditCount(ctx context.Context, messages int) {
+	if a := AskedFrom(ctx); a != nil {
+		a.Detail = "messages: " + strconv.Itoa(messages)
+	}
+}

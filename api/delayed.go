@@ -20,10 +20,19 @@ type DelayedMessage struct {
 	Retain    bool      `json:"retain,omitempty"`
 	Publisher string    `json:"publisher"`
 	User      string    `json:"user,omitempty"`
+	Overdue   bool      `json:"overdue,omitempty"` // it has missed delayed.max_late, and waits to be published or cancelled
 }
 
 // DelayedCleared is the result of cancelling delayed messages by a filter.
 type DelayedCleared struct {
 	Change
 	Cancelled int `json:"cancelled"` // the number of messages that still waited, and are never published
+}
+
+// DelayedPublished is the result of publishing overdue messages.
+type DelayedPublished struct {
+	Change
+	Published int `json:"published"` // the number of messages that were published
+	// The number of messages that were not: their publisher has lost access, or they have just expired or been cancelled.
+	Skipped int `json:"skipped"`
 }

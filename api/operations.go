@@ -169,6 +169,10 @@ type Messages struct {
 	CancelDelayed Do[string, Change] `rest:"DELETE /v1/delayed/{position}" audit:"delayed/cancel" role:"operator" does:"Cancel a delayed message."`
 	// The name is a filter for the topics, without $delayed/SECONDS/.
 	ClearDelayed Do[string, DelayedCleared] `post:"delayed/clear" role:"operator" does:"Cancel the delayed messages of all topics that match a filter."`
+	// The name is a filter, as for cancelling all delayed messages.
+	ClearOverdue Do[string, DelayedCleared] `post:"delayed/clear-overdue" role:"operator" does:"Cancel the overdue delayed messages that match a filter."`
+	// The name is a filter, as for cancelling delayed messages.
+	PublishOverdue Do[string, DelayedPublished] `post:"delayed/publish" role:"operator" does:"Publish the overdue delayed messages that match a filter, in the order in which they were due."`
 
 	RecordedMessages Do[RecordedQuery, RecordedPage] `rest:"GET /v1/messages" role:"operator" does:"List the recorded messages that match a filter, oldest first."`
 

@@ -46,6 +46,8 @@ func (a *applier) applyAdminCommand(it *logpb.Item, r *Result) error {
 		r.Count = applyRetainedDelete(a, k.RetainedDelete)
 	case *logpb.Item_DelayedCancel:
 		r.Err = a.delayed.applyDelayedCancel(it.Tenant, k.DelayedCancel)
+	case *logpb.Item_DelayedPublish:
+		r.Count = a.delayed.applyDelayedPublish(it.Tenant, k.DelayedPublish)
 	case *logpb.Item_ShareSettle:
 		r.Count = a.applyShareSettle(k.ShareSettle)
 	case *logpb.Item_ConnectorNote:

@@ -108,8 +108,14 @@ const (
 	// EventShareDropped (Client, Number) reports that messages of a share group were deleted with a subscription or
 	// a session. Client is the group's filter.
 	EventShareDropped
-	// EventDelayedLate (Message) reports that a delayed message was dropped because of delayed.max_late.
+	// EventDelayedLate (Message) reports that a delayed message has missed delayed.max_late and was dropped, because it
+	// has expired or the cluster is below LevelV070.
 	EventDelayedLate
+	// EventDelayedOverdue (Message) reports that a delayed message has missed delayed.max_late and was set aside.
+	EventDelayedOverdue
+	// EventDelayedCancelled and EventPurged (Number) report that an operator has deleted delayed or queued messages.
+	EventDelayedCancelled
+	EventPurged
 	// EventDelayedDenied (Message) reports that a delayed message was dropped because its publisher has lost access.
 	EventDelayedDenied
 	// EventShareFailed (Client, Number, Message) reports that a message of a share group waits for another attempt.

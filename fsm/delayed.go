@@ -31,8 +31,10 @@ type delayedQueue struct {
 	*common
 	batch *batch
 	// queue has a timer for each message, with its due wall time as at, its position as epoch, and its tenant as client.
-	queue timers
-	bytes uint64
+	// The timer of an overdue message has its expiry time instead, and overdue has its due time, by position.
+	queue   timers
+	overdue map[uint64]int64
+	bytes   uint64
 	// perUser counts the messages that the clients of each user have published.
 	perUser map[string]int
 	written map[uint64]*logpb.Delayed // those that the batch has stored, by position
@@ -133,7 +135,14 @@ func (dq *delayedQueue) checkDelayedLimits(d *logpb.Delayed) error {
 }
 
 func (dq *delayedQueue) indexDelayed(d *logpb.Delayed) {
-	dq.queue.push(timer{at: d.Due, epoch: d.Pos, client: d.Tenant})
+	at := d.Due
+	if d.Overdue {
+		if dq.overdue == nil {
+			dq.overdue = map[uint64]int64{}
+		}
+		at, dq.overdue[d.Pos] = overdueExpiry(d), d.Due
+	}
+	dq.queue.push(timer{at: at, epoch: d.Pos, client: d.Tenant})
 	dq.bytes += delayedSize(d)
 	dq.countForUser(d, 1)
 	if t := dq.tenants.Get(d.Tenant); t != nil {
@@ -148,7 +157,7 @@ func (dq *delayedQueue) readDelayed(t timer) *logpb.Delayed {
 		return d
 	}
 	d := new(logpb.Delayed)
-	v, closer, err := dq.batch.db.Get(delayedKey(t.at, t.epoch))
+	v, closer, err := dq.batch.db.Get(delayedKey(cmp.Or(dq.overdue[t.epoch], t.at), t.epoch))
 	if err == nil {
 		err = errors.Join(proto.Unmarshal(v, d), closer.Close())
 	}
@@ -160,6 +169,7 @@ func (dq *delayedQueue) readDelayed(t timer) *logpb.Delayed {
 func (dq *delayedQueue) takeDelayed(i int) *logpb.Delayed {
 	d := dq.readDelayed(heap.Remove(&dq.queue.h, i).(timer))
 	dq.batch.del(delayedKey(d.Due, d.Pos))
+	delete(dq.overdue, d.Pos)
 	dq.bytes -= delayedSize(d)
 	dq.countForUser(d, -1)
 	if t := dq.tenants.Get(d.Tenant); t != nil {
@@ -176,10 +186,12 @@ func (dq *delayedQueue) applyDelayedCancel(tenant string, c *logpb.DelayedCancel
 		return refused(fault.DelayedNotFound, Offset{Pos: session.Pos(c.Pos)}.String())
 	}
 	dq.takeDelayed(i)
+	dq.batch.emit(Event{Kind: EventDelayedCancelled, Number: 1})
 	return nil
 }
 
-// releaseDelayed publishes or drops the first of the messages that are due. The leader adds entries until none is left.
+// releaseDelayed publishes, sets aside or drops the first of the messages that are due. The leader adds entries until
+// none is left.
 func (dq *delayedQueue) releaseDelayed() {
 	for n, bytes := 0, uint64(0); n < maxReleases && bytes < maxReleaseBytes; n++ {
 		if at := dq.nextRelease(); at == 0 || at > dq.now {
@@ -187,21 +199,29 @@ func (dq *delayedQueue) releaseDelayed() {
 		}
 		d := dq.takeDelayed(0)
 		bytes += delayedSize(d)
-		m := &session.Message{
-			Topic: d.Topic, Payload: d.Payload, Properties: d.Properties,
-			QoS: byte(d.Qos), Retain: d.Retain, Publisher: d.Client, Stamp: dq.now, ExpiresAt: dq.expiryTime(d.Expiry),
-		}
 		switch maxLate := dq.limits.DelayedMaxLate.Milliseconds(); {
 		case dq.batch.err != nil:
 			return
-		case maxLate > 0 && dq.now+dq.minWallOffset()-d.Due > maxLate:
-			dq.batch.emit(Event{Kind: EventDelayedLate, Message: m})
+		case d.Overdue, maxLate > 0 && dq.now+dq.minWallOffset()-d.Due > maxLate:
+			dq.setAsideUnlessExpired(d)
 		case !dq.isDelayedPermitted(d):
-			dq.batch.emit(Event{Kind: EventDelayedDenied, Message: m})
+			dq.batch.emit(Event{Kind: EventDelayedDenied, Message: dq.messageOf(d)})
 		default:
-			dq.publisher.publishMessage(dq.topicCache.Get(m.Topic), dq.takePos(), m, publisherInfo{user: d.User, wasDelayed: true})
+			dq.publishDelayed(d)
 		}
 	}
+}
+
+// messageOf returns d as a message that is published now.
+func (dq *delayedQueue) messageOf(d *logpb.Delayed) *session.Message {
+	return &session.Message{
+		Topic: d.Topic, Payload: d.Payload, Properties: d.Properties,
+		QoS: byte(d.Qos), Retain: d.Retain, Publisher: d.Client, Stamp: dq.now, ExpiresAt: dq.expiryTime(d.Expiry),
+	}
+}
+
+func (dq *delayedQueue) publishDelayed(d *logpb.Delayed) {
+	dq.publisher.publishMessage(dq.topicCache.Get(d.Topic), dq.takePos(), dq.messageOf(d), publisherInfo{user: d.User, wasDelayed: true})
 }
 
 // isDelayedPermitted reports whether the publisher of d could still publish it now.

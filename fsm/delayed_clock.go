@@ -39,7 +39,7 @@ func (cm *common) minWallOffset() int64 {
 // nextRelease returns the cluster time at which the first delayed message is due, or 0. None is due while a member is
 // too old to release it too.
 func (dq *delayedQueue) nextRelease() int64 {
-	if len(dq.queue.h) == 0 || dq.level < levelV040 {
+	if len(dq.queue.h) == 0 || dq.queue.earliest() == neverExpires || dq.level < levelV040 {
 		return 0
 	}
 	var previous, last wallOffset
@@ -70,6 +70,9 @@ func (dq *delayedQueue) correctDueTimes(c *logpb.Tick) {
 		d := dq.readDelayed(t)
 		if d.Stamp < wrong.since {
 			break
+		}
+		if d.Overdue {
+			continue
 		}
 		dq.batch.del(delayedKey(d.Due, d.Pos))
 		d.Due, d.Stamp = d.Due+shift+maxWallError, dq.now

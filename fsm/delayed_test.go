@@ -61,6 +61,9 @@ func (r *tape) checkReplay(entries int) {
 func goldenDelayed(r *tape) {
 	r.admin("a", delayedCancel(r.admin("a", delayedPut(0, 60, "cancelled")).Pos))
 	r.admin("a", delayedPut(0, 4_000_000, "waits"))
+	if r.store.Reached() >= LevelV070 {
+		r.admin("a", delayedPublish("", 1))
+	}
 }
 
 func TestDelayedIsPublishedOnceWhenDue(t *testing.T) {
@@ -102,8 +105,8 @@ func TestDelayedFollowsWallTime(t *testing.T) {
 		equal(t, "a new leader with a wrong clock", r.releasedAfter(1, new(int64(1000*hour))), nil)
 		equal(t, "corrected to an outage of an hour", r.releasedAfter(0, new(int64(hour))), nil)
 		equal(t, "overdue", r.releasedAfter(wallJumpHold, nil), want)
-		if dropped := r.count(EventDelayedLate); dropped != 2-len(want) {
-			t.Errorf("max_late %s: %d drops are reported", maxLate, dropped)
+		if aside := r.count(EventDelayedOverdue); aside != 2-len(want) {
+			t.Errorf("max_late %s: %d messages are reported as overdue", maxLate, aside)
 		}
 		// The recorded offset can be a second too large.
 		equal(t, "possibly early", r.releasedAfter(11_000-wallJumpHold, nil), nil)

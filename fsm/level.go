@@ -60,6 +60,8 @@ func LevelOf(item *logpb.Item) uint32 {
 		if kind := k.CertPut.GetKind(); kind == CertKindNode || kind == CertKindListener {
 			return 0
 		}
+	case *logpb.Item_DelayedPublish:
+		return LevelV070
 	case *logpb.Item_HistoryGap:
 		if k.HistoryGap.GetSkipped() != 0 {
 			return LevelV070

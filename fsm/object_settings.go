@@ -52,7 +52,7 @@ type Limits struct {
 	// SysScope says what the $SYS/broker topics count: "node", or SysScopeCluster.
 	SysScope string
 	// DelayedMessages and DelayedBytes limit the delayed messages that wait. One that is overdue by more than
-	// DelayedMaxLate is dropped; 0 means never.
+	// DelayedMaxLate is set aside; 0 means never.
 	DelayedMessages, DelayedBytes uint64
 	DelayedMaxLate                time.Duration
 	// PasswordMinLength and PasswordMaxAge apply to users with an api-* role; 0 means no limit.
@@ -121,7 +121,7 @@ func settingKeys(l *Limits) []SettingKey {
 		{"delayed.max_bytes", "256MiB", sizeSetting(&l.DelayedBytes, 1),
 			"maximum bytes of delayed messages that wait; further ones are refused"},
 		{"delayed.max_late", "5m", ageSetting(&l.DelayedMaxLate, true),
-			"how long after its due time a delayed message is still published, for example after an outage; 0 means no limit"},
+			"how long after its due time a delayed message is still published, for example after an outage; a later one waits for an operator; 0 means no limit"},
 		{"delayed.max_messages", "100000", countSetting(&l.DelayedMessages, "message count"),
 			"maximum number of delayed messages that wait; further ones are refused"},
 		{"devices.max", "250000", countSetting(&l.MaxDevices, "number of devices"),

@@ -25,6 +25,9 @@ func readsQueues(e *logpb.Entry) bool {
 // own Raft entry: they are not in the store yet, and the leader cannot have meant them.
 func (a *applier) applyTrim(c *logpb.Trim) {
 	before := session.At(a.index, 0) - 1
+	if c.Reason == 0 && c.Dropped > 0 {
+		a.emit(Event{Kind: EventPurged, Number: c.Dropped})
+	}
 	if all := min(session.Pos(c.All), before); all > 0 {
 		a.receipts.receiptsOnTrimAll(all, c.Reason)
 		// Map order is harmless, because each session writes only its own keys.

@@ -35,9 +35,11 @@ func (n *Node) dispatchEvents(events []fsm.Event) {
 			n.queues.noteShareFailure(problems.ShareRefused, &e)
 		case fsm.EventDelayedLate:
 			n.queues.countDelayedDrop(problems.DelayedLate, e.Message)
+		case fsm.EventDelayedOverdue:
+			n.queues.noteOverdue(e.Message)
 		case fsm.EventDelayedDenied:
 			n.queues.countDelayedDrop(problems.DelayedDenied, e.Message)
-		case fsm.EventSessionEnded, fsm.EventUnsubscribed, fsm.EventRetainedExpired:
+		case fsm.EventSessionEnded, fsm.EventUnsubscribed, fsm.EventRetainedExpired, fsm.EventPurged, fsm.EventDelayedCancelled:
 			n.queues.countDeleted(&e)
 		case fsm.EventWillDenied:
 			n.queues.countDeniedWill(&e)

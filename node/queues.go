@@ -62,7 +62,8 @@ func (q *queueLimiter) open(context.Context) error {
 			"share_ended counts those of share groups that were deleted with a subscription or session. "+
 			"session_ended and unsubscribed count the unacknowledged messages that were deleted with a session or subscription, "+
 			"retained_expired counts retained messages, and will counts wills whose client had lost access. "+
-			"delayed_late and delayed_denied count delayed messages that were dropped when they were due.", "reason")
+			"purged and delayed_cancelled count the queued and delayed messages that an operator has deleted. "+
+			"delayed_late counts delayed messages that expired while overdue, and delayed_denied those whose publisher had lost access.", "reason")
 	for _, reason := range trimReasons {
 		if reason != "" {
 			q.dropped.WithLabelValues(reason)
@@ -105,6 +106,13 @@ func (q *queueLimiter) noteShareFailure(reason string, e *fsm.Event) {
 func (q *queueLimiter) countDelayedDrop(reason string, m *session.Message) {
 	q.noteDrop(problems.Report{
 		Reason: reason, Client: m.Publisher, Count: 1, Detail: []any{"topic", m.Topic}, Line: "a delayed message was dropped",
+	})
+}
+
+// noteOverdue notes that a delayed message was set aside.
+func (q *queueLimiter) noteOverdue(m *session.Message) {
+	q.noteDrop(problems.Report{
+		Reason: problems.DelayedLate, Client: m.Publisher, Detail: []any{"topic", m.Topic}, Line: "an overdue delayed message was set aside",
 	})
 }
 

@@ -11,6 +11,7 @@ const deniedWill = "will"
 // deletionReasons maps the events of deletions that a client or an operator has asked for to the metric label "reason".
 var deletionReasons = map[fsm.EventKind]string{
 	fsm.EventSessionEnded: "session_ended", fsm.EventUnsubscribed: "unsubscribed", fsm.EventRetainedExpired: "retained_expired",
+	fsm.EventPurged: "purged", fsm.EventDelayedCancelled: "delayed_cancelled",
 }
 
 // countDeleted counts, on the leader, the messages of such an event. Somebody has asked for it, so it is not a problem.

@@ -42,6 +42,7 @@ type Delayed struct {
 	UserStored    bool   `protobuf:"varint,13,opt,name=user_stored,json=userStored,proto3" json:"user_stored,omitempty"` // the cluster had a record of the user, unlike one that only a JWT names
 	Stamp         int64  `protobuf:"varint,14,opt,name=stamp,proto3" json:"stamp,omitempty"`                             // cluster time at which due was computed, ms
 	Tenant        string `protobuf:"bytes,15,opt,name=tenant,proto3" json:"tenant,omitempty"`                            // of the publisher; empty for the park
+	Overdue       bool   `protobuf:"varint,16,opt,name=overdue,proto3" json:"overdue,omitempty"`                         // from level 23: it has missed delayed.max_late, and waits for an operator
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -181,6 +182,13 @@ func (x *Delayed) GetTenant() string {
 	return ""
 }
 
+func (x *Delayed) GetOverdue() bool {
+	if x != nil {
+		return x.Overdue
+	}
+	return false
+}
+
 // DelayedPut stores a message, to be published later.
 type DelayedPut struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -303,11 +311,57 @@ func (x *DelayedCancel) GetPos() uint64 {
 	return 0
 }
 
+// DelayedPublish publishes overdue messages, in this order (feature level 23). It skips a position that has no overdue
+// message, and leaves a message whose publisher has lost access.
+type DelayedPublish struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Positions     []uint64               `protobuf:"varint,1,rep,packed,name=positions,proto3" json:"positions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DelayedPublish) Reset() {
+	*x = DelayedPublish{}
+	mi := &file_fsm_logpb_delayed_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DelayedPublish) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DelayedPublish) ProtoMessage() {}
+
+func (x *DelayedPublish) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_delayed_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DelayedPublish.ProtoReflect.Descriptor instead.
+func (*DelayedPublish) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_delayed_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *DelayedPublish) GetPositions() []uint64 {
+	if x != nil {
+		return x.Positions
+	}
+	return nil
+}
+
 var File_fsm_logpb_delayed_proto protoreflect.FileDescriptor
 
 const file_fsm_logpb_delayed_proto_rawDesc = "" +
 	"\n" +
-	"\x17fsm/logpb/delayed.proto\x12\x10mqcluster.log.v1\"\xfd\x02\n" +
+	"\x17fsm/logpb/delayed.proto\x12\x10mqcluster.log.v1\"\x97\x03\n" +
 	"\aDelayed\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\apayload\x18\x02 \x01(\fR\apayload\x12\x1e\n" +
@@ -327,7 +381,8 @@ const file_fsm_logpb_delayed_proto_rawDesc = "" +
 	"\vuser_stored\x18\r \x01(\bR\n" +
 	"userStored\x12\x14\n" +
 	"\x05stamp\x18\x0e \x01(\x03R\x05stamp\x12\x16\n" +
-	"\x06tenant\x18\x0f \x01(\tR\x06tenantB\t\n" +
+	"\x06tenant\x18\x0f \x01(\tR\x06tenant\x12\x18\n" +
+	"\aoverdue\x18\x10 \x01(\bR\aoverdueB\t\n" +
 	"\a_expiry\"\xaf\x01\n" +
 	"\n" +
 	"DelayedPut\x123\n" +
@@ -338,7 +393,9 @@ const file_fsm_logpb_delayed_proto_rawDesc = "" +
 	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\x12\x1b\n" +
 	"\tpacket_id\x18\x05 \x01(\rR\bpacketId\"!\n" +
 	"\rDelayedCancel\x12\x10\n" +
-	"\x03pos\x18\x01 \x01(\x04R\x03posB*Z(github.com/mqcluster/mqcluster/fsm/logpbb\x06proto3"
+	"\x03pos\x18\x01 \x01(\x04R\x03pos\".\n" +
+	"\x0eDelayedPublish\x12\x1c\n" +
+	"\tpositions\x18\x01 \x03(\x04R\tpositionsB*Z(github.com/mqcluster/mqcluster/fsm/logpbb\x06proto3"
 
 var (
 	file_fsm_logpb_delayed_proto_rawDescOnce sync.Once
@@ -352,11 +409,12 @@ func file_fsm_logpb_delayed_proto_rawDescGZIP() []byte {
 	return file_fsm_logpb_delayed_proto_rawDescData
 }
 
-var file_fsm_logpb_delayed_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_fsm_logpb_delayed_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_fsm_logpb_delayed_proto_goTypes = []any{
-	(*Delayed)(nil),       // 0: mqcluster.log.v1.Delayed
-	(*DelayedPut)(nil),    // 1: mqcluster.log.v1.DelayedPut
-	(*DelayedCancel)(nil), // 2: mqcluster.log.v1.DelayedCancel
+	(*Delayed)(nil),        // 0: mqcluster.log.v1.Delayed
+	(*DelayedPut)(nil),     // 1: mqcluster.log.v1.DelayedPut
+	(*DelayedCancel)(nil),  // 2: mqcluster.log.v1.DelayedCancel
+	(*DelayedPublish)(nil), // 3: mqcluster.log.v1.DelayedPublish
 }
 var file_fsm_logpb_delayed_proto_depIdxs = []int32{
 	0, // 0: mqcluster.log.v1.DelayedPut.message:type_name -> mqcluster.log.v1.Delayed
@@ -379,7 +437,7 @@ func file_fsm_logpb_delayed_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_logpb_delayed_proto_rawDesc), len(file_fsm_logpb_delayed_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

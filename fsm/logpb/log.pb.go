@@ -536,6 +536,7 @@ type Item struct {
 	//	*Item_DelayedPut
 	//	*Item_DelayedCancel
 	//	*Item_ShareSettle
+	//	*Item_DelayedPublish
 	//	*Item_HistoryPut
 	//	*Item_HistoryRemove
 	//	*Item_HistorySeal
@@ -1016,6 +1017,15 @@ func (x *Item) GetShareSettle() *ShareSettle {
 	return nil
 }
 
+func (x *Item) GetDelayedPublish() *DelayedPublish {
+	if x != nil {
+		if x, ok := x.Kind.(*Item_DelayedPublish); ok {
+			return x.DelayedPublish
+		}
+	}
+	return nil
+}
+
 func (x *Item) GetHistoryPut() *HistoryPut {
 	if x != nil {
 		if x, ok := x.Kind.(*Item_HistoryPut); ok {
@@ -1387,6 +1397,10 @@ type Item_ShareSettle struct {
 	ShareSettle *ShareSettle `protobuf:"bytes,63,opt,name=share_settle,json=shareSettle,proto3,oneof"`
 }
 
+type Item_DelayedPublish struct {
+	DelayedPublish *DelayedPublish `protobuf:"bytes,64,opt,name=delayed_publish,json=delayedPublish,proto3,oneof"`
+}
+
 type Item_HistoryPut struct {
 	HistoryPut *HistoryPut `protobuf:"bytes,100,opt,name=history_put,json=historyPut,proto3,oneof"`
 }
@@ -1550,6 +1564,8 @@ func (*Item_DelayedPut) isItem_Kind() {}
 func (*Item_DelayedCancel) isItem_Kind() {}
 
 func (*Item_ShareSettle) isItem_Kind() {}
+
+func (*Item_DelayedPublish) isItem_Kind() {}
 
 func (*Item_HistoryPut) isItem_Kind() {}
 
@@ -9428,7 +9444,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x1f\n" +
 	"\valive_until\x18\x03 \x01(\x04R\n" +
-	"aliveUntil\"\xad!\n" +
+	"aliveUntil\"\xfa!\n" +
 	"\x04Item\x125\n" +
 	"\apublish\x18\x01 \x01(\v2\x19.mqcluster.log.v1.PublishH\x00R\apublish\x12/\n" +
 	"\x05claim\x18\x02 \x01(\v2\x17.mqcluster.log.v1.ClaimH\x00R\x05claim\x125\n" +
@@ -9487,7 +9503,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\vdelayed_put\x18= \x01(\v2\x1c.mqcluster.log.v1.DelayedPutH\x00R\n" +
 	"delayedPut\x12H\n" +
 	"\x0edelayed_cancel\x18> \x01(\v2\x1f.mqcluster.log.v1.DelayedCancelH\x00R\rdelayedCancel\x12B\n" +
-	"\fshare_settle\x18? \x01(\v2\x1d.mqcluster.log.v1.ShareSettleH\x00R\vshareSettle\x12?\n" +
+	"\fshare_settle\x18? \x01(\v2\x1d.mqcluster.log.v1.ShareSettleH\x00R\vshareSettle\x12K\n" +
+	"\x0fdelayed_publish\x18@ \x01(\v2 .mqcluster.log.v1.DelayedPublishH\x00R\x0edelayedPublish\x12?\n" +
 	"\vhistory_put\x18d \x01(\v2\x1c.mqcluster.log.v1.HistoryPutH\x00R\n" +
 	"historyPut\x12H\n" +
 	"\x0ehistory_remove\x18e \x01(\v2\x1f.mqcluster.log.v1.HistoryRemoveH\x00R\rhistoryRemove\x12B\n" +
@@ -10359,31 +10376,32 @@ var file_fsm_logpb_log_proto_goTypes = []any{
 	nil,                         // 100: mqcluster.log.v1.Audit.ArgsEntry
 	(*DelayedPut)(nil),          // 101: mqcluster.log.v1.DelayedPut
 	(*DelayedCancel)(nil),       // 102: mqcluster.log.v1.DelayedCancel
-	(*HistoryPut)(nil),          // 103: mqcluster.log.v1.HistoryPut
-	(*HistoryRemove)(nil),       // 104: mqcluster.log.v1.HistoryRemove
-	(*HistorySeal)(nil),         // 105: mqcluster.log.v1.HistorySeal
-	(*HistoryTrim)(nil),         // 106: mqcluster.log.v1.HistoryTrim
-	(*HistoryGap)(nil),          // 107: mqcluster.log.v1.HistoryGap
-	(*HistoryForget)(nil),       // 108: mqcluster.log.v1.HistoryForget
-	(*DeviceForget)(nil),        // 109: mqcluster.log.v1.DeviceForget
-	(*DeviceKeep)(nil),          // 110: mqcluster.log.v1.DeviceKeep
-	(*AlarmPut)(nil),            // 111: mqcluster.log.v1.AlarmPut
-	(*AlarmAck)(nil),            // 112: mqcluster.log.v1.AlarmAck
-	(*AlarmNotified)(nil),       // 113: mqcluster.log.v1.AlarmNotified
-	(*AlarmOptionsEdit)(nil),    // 114: mqcluster.log.v1.AlarmOptionsEdit
-	(*TenantPut)(nil),           // 115: mqcluster.log.v1.TenantPut
-	(*TenantSuspend)(nil),       // 116: mqcluster.log.v1.TenantSuspend
-	(*TenantRemove)(nil),        // 117: mqcluster.log.v1.TenantRemove
-	(*TenantMove)(nil),          // 118: mqcluster.log.v1.TenantMove
-	(*TenantUsage)(nil),         // 119: mqcluster.log.v1.TenantUsage
-	(*PresentedCert)(nil),       // 120: mqcluster.log.v1.PresentedCert
-	(*PlaybackProgress)(nil),    // 121: mqcluster.log.v1.PlaybackProgress
-	(*ReceiptReport)(nil),       // 122: mqcluster.log.v1.ReceiptReport
-	(*Playback)(nil),            // 123: mqcluster.log.v1.Playback
-	(*ReceiptNote)(nil),         // 124: mqcluster.log.v1.ReceiptNote
-	(*Alarm)(nil),               // 125: mqcluster.log.v1.Alarm
-	(*Backfill)(nil),            // 126: mqcluster.log.v1.Backfill
-	(*ReceiptConnection)(nil),   // 127: mqcluster.log.v1.ReceiptConnection
+	(*DelayedPublish)(nil),      // 103: mqcluster.log.v1.DelayedPublish
+	(*HistoryPut)(nil),          // 104: mqcluster.log.v1.HistoryPut
+	(*HistoryRemove)(nil),       // 105: mqcluster.log.v1.HistoryRemove
+	(*HistorySeal)(nil),         // 106: mqcluster.log.v1.HistorySeal
+	(*HistoryTrim)(nil),         // 107: mqcluster.log.v1.HistoryTrim
+	(*HistoryGap)(nil),          // 108: mqcluster.log.v1.HistoryGap
+	(*HistoryForget)(nil),       // 109: mqcluster.log.v1.HistoryForget
+	(*DeviceForget)(nil),        // 110: mqcluster.log.v1.DeviceForget
+	(*DeviceKeep)(nil),          // 111: mqcluster.log.v1.DeviceKeep
+	(*AlarmPut)(nil),            // 112: mqcluster.log.v1.AlarmPut
+	(*AlarmAck)(nil),            // 113: mqcluster.log.v1.AlarmAck
+	(*AlarmNotified)(nil),       // 114: mqcluster.log.v1.AlarmNotified
+	(*AlarmOptionsEdit)(nil),    // 115: mqcluster.log.v1.AlarmOptionsEdit
+	(*TenantPut)(nil),           // 116: mqcluster.log.v1.TenantPut
+	(*TenantSuspend)(nil),       // 117: mqcluster.log.v1.TenantSuspend
+	(*TenantRemove)(nil),        // 118: mqcluster.log.v1.TenantRemove
+	(*TenantMove)(nil),          // 119: mqcluster.log.v1.TenantMove
+	(*TenantUsage)(nil),         // 120: mqcluster.log.v1.TenantUsage
+	(*PresentedCert)(nil),       // 121: mqcluster.log.v1.PresentedCert
+	(*PlaybackProgress)(nil),    // 122: mqcluster.log.v1.PlaybackProgress
+	(*ReceiptReport)(nil),       // 123: mqcluster.log.v1.ReceiptReport
+	(*Playback)(nil),            // 124: mqcluster.log.v1.Playback
+	(*ReceiptNote)(nil),         // 125: mqcluster.log.v1.ReceiptNote
+	(*Alarm)(nil),               // 126: mqcluster.log.v1.Alarm
+	(*Backfill)(nil),            // 127: mqcluster.log.v1.Backfill
+	(*ReceiptConnection)(nil),   // 128: mqcluster.log.v1.ReceiptConnection
 }
 var file_fsm_logpb_log_proto_depIdxs = []int32{
 	2,   // 0: mqcluster.log.v1.Entry.pack:type_name -> mqcluster.log.v1.Pack
@@ -10439,105 +10457,106 @@ var file_fsm_logpb_log_proto_depIdxs = []int32{
 	101, // 50: mqcluster.log.v1.Item.delayed_put:type_name -> mqcluster.log.v1.DelayedPut
 	102, // 51: mqcluster.log.v1.Item.delayed_cancel:type_name -> mqcluster.log.v1.DelayedCancel
 	56,  // 52: mqcluster.log.v1.Item.share_settle:type_name -> mqcluster.log.v1.ShareSettle
-	103, // 53: mqcluster.log.v1.Item.history_put:type_name -> mqcluster.log.v1.HistoryPut
-	104, // 54: mqcluster.log.v1.Item.history_remove:type_name -> mqcluster.log.v1.HistoryRemove
-	105, // 55: mqcluster.log.v1.Item.history_seal:type_name -> mqcluster.log.v1.HistorySeal
-	106, // 56: mqcluster.log.v1.Item.history_trim:type_name -> mqcluster.log.v1.HistoryTrim
-	107, // 57: mqcluster.log.v1.Item.history_gap:type_name -> mqcluster.log.v1.HistoryGap
-	108, // 58: mqcluster.log.v1.Item.history_forget:type_name -> mqcluster.log.v1.HistoryForget
-	109, // 59: mqcluster.log.v1.Item.device_forget:type_name -> mqcluster.log.v1.DeviceForget
-	110, // 60: mqcluster.log.v1.Item.device_keep:type_name -> mqcluster.log.v1.DeviceKeep
-	111, // 61: mqcluster.log.v1.Item.alarm_put:type_name -> mqcluster.log.v1.AlarmPut
-	112, // 62: mqcluster.log.v1.Item.alarm_ack:type_name -> mqcluster.log.v1.AlarmAck
-	113, // 63: mqcluster.log.v1.Item.alarm_notified:type_name -> mqcluster.log.v1.AlarmNotified
-	114, // 64: mqcluster.log.v1.Item.alarm_options_edit:type_name -> mqcluster.log.v1.AlarmOptionsEdit
-	67,  // 65: mqcluster.log.v1.Item.login_renew:type_name -> mqcluster.log.v1.LoginRenew
-	115, // 66: mqcluster.log.v1.Item.tenant_put:type_name -> mqcluster.log.v1.TenantPut
-	116, // 67: mqcluster.log.v1.Item.tenant_suspend:type_name -> mqcluster.log.v1.TenantSuspend
-	117, // 68: mqcluster.log.v1.Item.tenant_remove:type_name -> mqcluster.log.v1.TenantRemove
-	118, // 69: mqcluster.log.v1.Item.tenant_move:type_name -> mqcluster.log.v1.TenantMove
-	119, // 70: mqcluster.log.v1.Item.tenant_usage:type_name -> mqcluster.log.v1.TenantUsage
-	38,  // 71: mqcluster.log.v1.Item.by:type_name -> mqcluster.log.v1.By
-	7,   // 72: mqcluster.log.v1.Item.condition:type_name -> mqcluster.log.v1.Condition
-	10,  // 73: mqcluster.log.v1.Will.bearer:type_name -> mqcluster.log.v1.Bearer
-	30,  // 74: mqcluster.log.v1.Bearer.rules:type_name -> mqcluster.log.v1.Rule
-	9,   // 75: mqcluster.log.v1.Claim.will:type_name -> mqcluster.log.v1.Will
-	12,  // 76: mqcluster.log.v1.Claim.ended:type_name -> mqcluster.log.v1.Release
-	120, // 77: mqcluster.log.v1.Claim.cert:type_name -> mqcluster.log.v1.PresentedCert
-	13,  // 78: mqcluster.log.v1.Release.inflight:type_name -> mqcluster.log.v1.Inflight
-	19,  // 79: mqcluster.log.v1.Release.replayed:type_name -> mqcluster.log.v1.Replayed
-	121, // 80: mqcluster.log.v1.Release.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
-	122, // 81: mqcluster.log.v1.Release.receipts:type_name -> mqcluster.log.v1.ReceiptReport
-	123, // 82: mqcluster.log.v1.Subscription.start:type_name -> mqcluster.log.v1.Playback
-	14,  // 83: mqcluster.log.v1.Subscribe.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	18,  // 84: mqcluster.log.v1.Progress.sessions:type_name -> mqcluster.log.v1.SessionProgress
-	19,  // 85: mqcluster.log.v1.SessionProgress.replayed:type_name -> mqcluster.log.v1.Replayed
-	121, // 86: mqcluster.log.v1.SessionProgress.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
-	122, // 87: mqcluster.log.v1.SessionProgress.receipts:type_name -> mqcluster.log.v1.ReceiptReport
-	124, // 88: mqcluster.log.v1.SessionProgress.note:type_name -> mqcluster.log.v1.ReceiptNote
-	22,  // 89: mqcluster.log.v1.Outbound.marks:type_name -> mqcluster.log.v1.Out
-	78,  // 90: mqcluster.log.v1.Out.message:type_name -> mqcluster.log.v1.Message
-	22,  // 91: mqcluster.log.v1.Out.copies:type_name -> mqcluster.log.v1.Out
-	24,  // 92: mqcluster.log.v1.UserPut.quota:type_name -> mqcluster.log.v1.Quota
-	26,  // 93: mqcluster.log.v1.UserLearn.origin:type_name -> mqcluster.log.v1.Origin
-	30,  // 94: mqcluster.log.v1.Origin.rules:type_name -> mqcluster.log.v1.Rule
-	30,  // 95: mqcluster.log.v1.AclPut.rules:type_name -> mqcluster.log.v1.Rule
-	31,  // 96: mqcluster.log.v1.AclReplace.acls:type_name -> mqcluster.log.v1.AclPut
-	37,  // 97: mqcluster.log.v1.Apply.changes:type_name -> mqcluster.log.v1.ObjectChange
-	36,  // 98: mqcluster.log.v1.Apply.file:type_name -> mqcluster.log.v1.AppliedFile
-	35,  // 99: mqcluster.log.v1.ApplyState.owners:type_name -> mqcluster.log.v1.OwnerVersion
-	36,  // 100: mqcluster.log.v1.ApplyState.file:type_name -> mqcluster.log.v1.AppliedFile
-	6,   // 101: mqcluster.log.v1.ObjectChange.items:type_name -> mqcluster.log.v1.Item
-	38,  // 102: mqcluster.log.v1.AuditPut.by:type_name -> mqcluster.log.v1.By
-	99,  // 103: mqcluster.log.v1.AuditPut.args:type_name -> mqcluster.log.v1.AuditPut.ArgsEntry
-	28,  // 104: mqcluster.log.v1.TokenPut.enrolment:type_name -> mqcluster.log.v1.Enrolment
-	125, // 105: mqcluster.log.v1.Resume.notice:type_name -> mqcluster.log.v1.Alarm
-	61,  // 106: mqcluster.log.v1.RetainedDelete.messages:type_name -> mqcluster.log.v1.RetainedVersion
-	14,  // 107: mqcluster.log.v1.SessionPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	63,  // 108: mqcluster.log.v1.SessionPut.deposits:type_name -> mqcluster.log.v1.Deposit
-	63,  // 109: mqcluster.log.v1.SessionPut.incoming:type_name -> mqcluster.log.v1.Deposit
-	66,  // 110: mqcluster.log.v1.ApiTokenPut.login:type_name -> mqcluster.log.v1.Login
-	14,  // 111: mqcluster.log.v1.ConnectorPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	75,  // 112: mqcluster.log.v1.ConnectorNote.remote:type_name -> mqcluster.log.v1.Remote
-	68,  // 113: mqcluster.log.v1.ConnectorNote.refused:type_name -> mqcluster.log.v1.AdminPublish
-	72,  // 114: mqcluster.log.v1.ConnectorNote.settlement:type_name -> mqcluster.log.v1.Settlement
-	74,  // 115: mqcluster.log.v1.ConnectorNote.retries:type_name -> mqcluster.log.v1.Retry
-	73,  // 116: mqcluster.log.v1.Settlement.rejected:type_name -> mqcluster.log.v1.Rejection
-	126, // 117: mqcluster.log.v1.Settlement.backfill:type_name -> mqcluster.log.v1.Backfill
-	68,  // 118: mqcluster.log.v1.Rejection.refused:type_name -> mqcluster.log.v1.AdminPublish
-	63,  // 119: mqcluster.log.v1.Retry.message:type_name -> mqcluster.log.v1.Deposit
-	77,  // 120: mqcluster.log.v1.Trim.sessions:type_name -> mqcluster.log.v1.SessionTrim
-	57,  // 121: mqcluster.log.v1.Message.failure:type_name -> mqcluster.log.v1.Failure
-	9,   // 122: mqcluster.log.v1.Session.will:type_name -> mqcluster.log.v1.Will
-	82,  // 123: mqcluster.log.v1.Session.subscriptions:type_name -> mqcluster.log.v1.SessionSubscription
-	13,  // 124: mqcluster.log.v1.Session.inflight:type_name -> mqcluster.log.v1.Inflight
-	81,  // 125: mqcluster.log.v1.Session.zero:type_name -> mqcluster.log.v1.Span
-	127, // 126: mqcluster.log.v1.Session.receipts:type_name -> mqcluster.log.v1.ReceiptConnection
-	57,  // 127: mqcluster.log.v1.Session.failure:type_name -> mqcluster.log.v1.Failure
-	9,   // 128: mqcluster.log.v1.Former.will:type_name -> mqcluster.log.v1.Will
-	14,  // 129: mqcluster.log.v1.SessionSubscription.subscription:type_name -> mqcluster.log.v1.Subscription
-	83,  // 130: mqcluster.log.v1.SessionSubscription.replay:type_name -> mqcluster.log.v1.Replay
-	123, // 131: mqcluster.log.v1.SessionSubscription.playback:type_name -> mqcluster.log.v1.Playback
-	24,  // 132: mqcluster.log.v1.User.quota:type_name -> mqcluster.log.v1.Quota
-	26,  // 133: mqcluster.log.v1.User.origin:type_name -> mqcluster.log.v1.Origin
-	85,  // 134: mqcluster.log.v1.User.passwords:type_name -> mqcluster.log.v1.Password
-	38,  // 135: mqcluster.log.v1.Audit.by:type_name -> mqcluster.log.v1.By
-	100, // 136: mqcluster.log.v1.Audit.args:type_name -> mqcluster.log.v1.Audit.ArgsEntry
-	89,  // 137: mqcluster.log.v1.AclVersion.changes:type_name -> mqcluster.log.v1.AclChange
-	30,  // 138: mqcluster.log.v1.AclChange.before:type_name -> mqcluster.log.v1.Rule
-	30,  // 139: mqcluster.log.v1.AclChange.after:type_name -> mqcluster.log.v1.Rule
-	30,  // 140: mqcluster.log.v1.Acl.rules:type_name -> mqcluster.log.v1.Rule
-	28,  // 141: mqcluster.log.v1.Token.enrolment:type_name -> mqcluster.log.v1.Enrolment
-	66,  // 142: mqcluster.log.v1.ApiToken.login:type_name -> mqcluster.log.v1.Login
-	69,  // 143: mqcluster.log.v1.Connector.put:type_name -> mqcluster.log.v1.ConnectorPut
-	75,  // 144: mqcluster.log.v1.Connector.remote:type_name -> mqcluster.log.v1.Remote
-	97,  // 145: mqcluster.log.v1.Connector.formers:type_name -> mqcluster.log.v1.FormerSpec
-	126, // 146: mqcluster.log.v1.Connector.backfill:type_name -> mqcluster.log.v1.Backfill
-	147, // [147:147] is the sub-list for method output_type
-	147, // [147:147] is the sub-list for method input_type
-	147, // [147:147] is the sub-list for extension type_name
-	147, // [147:147] is the sub-list for extension extendee
-	0,   // [0:147] is the sub-list for field type_name
+	103, // 53: mqcluster.log.v1.Item.delayed_publish:type_name -> mqcluster.log.v1.DelayedPublish
+	104, // 54: mqcluster.log.v1.Item.history_put:type_name -> mqcluster.log.v1.HistoryPut
+	105, // 55: mqcluster.log.v1.Item.history_remove:type_name -> mqcluster.log.v1.HistoryRemove
+	106, // 56: mqcluster.log.v1.Item.history_seal:type_name -> mqcluster.log.v1.HistorySeal
+	107, // 57: mqcluster.log.v1.Item.history_trim:type_name -> mqcluster.log.v1.HistoryTrim
+	108, // 58: mqcluster.log.v1.Item.history_gap:type_name -> mqcluster.log.v1.HistoryGap
+	109, // 59: mqcluster.log.v1.Item.history_forget:type_name -> mqcluster.log.v1.HistoryForget
+	110, // 60: mqcluster.log.v1.Item.device_forget:type_name -> mqcluster.log.v1.DeviceForget
+	111, // 61: mqcluster.log.v1.Item.device_keep:type_name -> mqcluster.log.v1.DeviceKeep
+	112, // 62: mqcluster.log.v1.Item.alarm_put:type_name -> mqcluster.log.v1.AlarmPut
+	113, // 63: mqcluster.log.v1.Item.alarm_ack:type_name -> mqcluster.log.v1.AlarmAck
+	114, // 64: mqcluster.log.v1.Item.alarm_notified:type_name -> mqcluster.log.v1.AlarmNotified
+	115, // 65: mqcluster.log.v1.Item.alarm_options_edit:type_name -> mqcluster.log.v1.AlarmOptionsEdit
+	67,  // 66: mqcluster.log.v1.Item.login_renew:type_name -> mqcluster.log.v1.LoginRenew
+	116, // 67: mqcluster.log.v1.Item.tenant_put:type_name -> mqcluster.log.v1.TenantPut
+	117, // 68: mqcluster.log.v1.Item.tenant_suspend:type_name -> mqcluster.log.v1.TenantSuspend
+	118, // 69: mqcluster.log.v1.Item.tenant_remove:type_name -> mqcluster.log.v1.TenantRemove
+	119, // 70: mqcluster.log.v1.Item.tenant_move:type_name -> mqcluster.log.v1.TenantMove
+	120, // 71: mqcluster.log.v1.Item.tenant_usage:type_name -> mqcluster.log.v1.TenantUsage
+	38,  // 72: mqcluster.log.v1.Item.by:type_name -> mqcluster.log.v1.By
+	7,   // 73: mqcluster.log.v1.Item.condition:type_name -> mqcluster.log.v1.Condition
+	10,  // 74: mqcluster.log.v1.Will.bearer:type_name -> mqcluster.log.v1.Bearer
+	30,  // 75: mqcluster.log.v1.Bearer.rules:type_name -> mqcluster.log.v1.Rule
+	9,   // 76: mqcluster.log.v1.Claim.will:type_name -> mqcluster.log.v1.Will
+	12,  // 77: mqcluster.log.v1.Claim.ended:type_name -> mqcluster.log.v1.Release
+	121, // 78: mqcluster.log.v1.Claim.cert:type_name -> mqcluster.log.v1.PresentedCert
+	13,  // 79: mqcluster.log.v1.Release.inflight:type_name -> mqcluster.log.v1.Inflight
+	19,  // 80: mqcluster.log.v1.Release.replayed:type_name -> mqcluster.log.v1.Replayed
+	122, // 81: mqcluster.log.v1.Release.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
+	123, // 82: mqcluster.log.v1.Release.receipts:type_name -> mqcluster.log.v1.ReceiptReport
+	124, // 83: mqcluster.log.v1.Subscription.start:type_name -> mqcluster.log.v1.Playback
+	14,  // 84: mqcluster.log.v1.Subscribe.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	18,  // 85: mqcluster.log.v1.Progress.sessions:type_name -> mqcluster.log.v1.SessionProgress
+	19,  // 86: mqcluster.log.v1.SessionProgress.replayed:type_name -> mqcluster.log.v1.Replayed
+	122, // 87: mqcluster.log.v1.SessionProgress.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
+	123, // 88: mqcluster.log.v1.SessionProgress.receipts:type_name -> mqcluster.log.v1.ReceiptReport
+	125, // 89: mqcluster.log.v1.SessionProgress.note:type_name -> mqcluster.log.v1.ReceiptNote
+	22,  // 90: mqcluster.log.v1.Outbound.marks:type_name -> mqcluster.log.v1.Out
+	78,  // 91: mqcluster.log.v1.Out.message:type_name -> mqcluster.log.v1.Message
+	22,  // 92: mqcluster.log.v1.Out.copies:type_name -> mqcluster.log.v1.Out
+	24,  // 93: mqcluster.log.v1.UserPut.quota:type_name -> mqcluster.log.v1.Quota
+	26,  // 94: mqcluster.log.v1.UserLearn.origin:type_name -> mqcluster.log.v1.Origin
+	30,  // 95: mqcluster.log.v1.Origin.rules:type_name -> mqcluster.log.v1.Rule
+	30,  // 96: mqcluster.log.v1.AclPut.rules:type_name -> mqcluster.log.v1.Rule
+	31,  // 97: mqcluster.log.v1.AclReplace.acls:type_name -> mqcluster.log.v1.AclPut
+	37,  // 98: mqcluster.log.v1.Apply.changes:type_name -> mqcluster.log.v1.ObjectChange
+	36,  // 99: mqcluster.log.v1.Apply.file:type_name -> mqcluster.log.v1.AppliedFile
+	35,  // 100: mqcluster.log.v1.ApplyState.owners:type_name -> mqcluster.log.v1.OwnerVersion
+	36,  // 101: mqcluster.log.v1.ApplyState.file:type_name -> mqcluster.log.v1.AppliedFile
+	6,   // 102: mqcluster.log.v1.ObjectChange.items:type_name -> mqcluster.log.v1.Item
+	38,  // 103: mqcluster.log.v1.AuditPut.by:type_name -> mqcluster.log.v1.By
+	99,  // 104: mqcluster.log.v1.AuditPut.args:type_name -> mqcluster.log.v1.AuditPut.ArgsEntry
+	28,  // 105: mqcluster.log.v1.TokenPut.enrolment:type_name -> mqcluster.log.v1.Enrolment
+	126, // 106: mqcluster.log.v1.Resume.notice:type_name -> mqcluster.log.v1.Alarm
+	61,  // 107: mqcluster.log.v1.RetainedDelete.messages:type_name -> mqcluster.log.v1.RetainedVersion
+	14,  // 108: mqcluster.log.v1.SessionPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	63,  // 109: mqcluster.log.v1.SessionPut.deposits:type_name -> mqcluster.log.v1.Deposit
+	63,  // 110: mqcluster.log.v1.SessionPut.incoming:type_name -> mqcluster.log.v1.Deposit
+	66,  // 111: mqcluster.log.v1.ApiTokenPut.login:type_name -> mqcluster.log.v1.Login
+	14,  // 112: mqcluster.log.v1.ConnectorPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	75,  // 113: mqcluster.log.v1.ConnectorNote.remote:type_name -> mqcluster.log.v1.Remote
+	68,  // 114: mqcluster.log.v1.ConnectorNote.refused:type_name -> mqcluster.log.v1.AdminPublish
+	72,  // 115: mqcluster.log.v1.ConnectorNote.settlement:type_name -> mqcluster.log.v1.Settlement
+	74,  // 116: mqcluster.log.v1.ConnectorNote.retries:type_name -> mqcluster.log.v1.Retry
+	73,  // 117: mqcluster.log.v1.Settlement.rejected:type_name -> mqcluster.log.v1.Rejection
+	127, // 118: mqcluster.log.v1.Settlement.backfill:type_name -> mqcluster.log.v1.Backfill
+	68,  // 119: mqcluster.log.v1.Rejection.refused:type_name -> mqcluster.log.v1.AdminPublish
+	63,  // 120: mqcluster.log.v1.Retry.message:type_name -> mqcluster.log.v1.Deposit
+	77,  // 121: mqcluster.log.v1.Trim.sessions:type_name -> mqcluster.log.v1.SessionTrim
+	57,  // 122: mqcluster.log.v1.Message.failure:type_name -> mqcluster.log.v1.Failure
+	9,   // 123: mqcluster.log.v1.Session.will:type_name -> mqcluster.log.v1.Will
+	82,  // 124: mqcluster.log.v1.Session.subscriptions:type_name -> mqcluster.log.v1.SessionSubscription
+	13,  // 125: mqcluster.log.v1.Session.inflight:type_name -> mqcluster.log.v1.Inflight
+	81,  // 126: mqcluster.log.v1.Session.zero:type_name -> mqcluster.log.v1.Span
+	128, // 127: mqcluster.log.v1.Session.receipts:type_name -> mqcluster.log.v1.ReceiptConnection
+	57,  // 128: mqcluster.log.v1.Session.failure:type_name -> mqcluster.log.v1.Failure
+	9,   // 129: mqcluster.log.v1.Former.will:type_name -> mqcluster.log.v1.Will
+	14,  // 130: mqcluster.log.v1.SessionSubscription.subscription:type_name -> mqcluster.log.v1.Subscription
+	83,  // 131: mqcluster.log.v1.SessionSubscription.replay:type_name -> mqcluster.log.v1.Replay
+	124, // 132: mqcluster.log.v1.SessionSubscription.playback:type_name -> mqcluster.log.v1.Playback
+	24,  // 133: mqcluster.log.v1.User.quota:type_name -> mqcluster.log.v1.Quota
+	26,  // 134: mqcluster.log.v1.User.origin:type_name -> mqcluster.log.v1.Origin
+	85,  // 135: mqcluster.log.v1.User.passwords:type_name -> mqcluster.log.v1.Password
+	38,  // 136: mqcluster.log.v1.Audit.by:type_name -> mqcluster.log.v1.By
+	100, // 137: mqcluster.log.v1.Audit.args:type_name -> mqcluster.log.v1.Audit.ArgsEntry
+	89,  // 138: mqcluster.log.v1.AclVersion.changes:type_name -> mqcluster.log.v1.AclChange
+	30,  // 139: mqcluster.log.v1.AclChange.before:type_name -> mqcluster.log.v1.Rule
+	30,  // 140: mqcluster.log.v1.AclChange.after:type_name -> mqcluster.log.v1.Rule
+	30,  // 141: mqcluster.log.v1.Acl.rules:type_name -> mqcluster.log.v1.Rule
+	28,  // 142: mqcluster.log.v1.Token.enrolment:type_name -> mqcluster.log.v1.Enrolment
+	66,  // 143: mqcluster.log.v1.ApiToken.login:type_name -> mqcluster.log.v1.Login
+	69,  // 144: mqcluster.log.v1.Connector.put:type_name -> mqcluster.log.v1.ConnectorPut
+	75,  // 145: mqcluster.log.v1.Connector.remote:type_name -> mqcluster.log.v1.Remote
+	97,  // 146: mqcluster.log.v1.Connector.formers:type_name -> mqcluster.log.v1.FormerSpec
+	127, // 147: mqcluster.log.v1.Connector.backfill:type_name -> mqcluster.log.v1.Backfill
+	148, // [148:148] is the sub-list for method output_type
+	148, // [148:148] is the sub-list for method input_type
+	148, // [148:148] is the sub-list for extension type_name
+	148, // [148:148] is the sub-list for extension extendee
+	0,   // [0:148] is the sub-list for field type_name
 }
 
 func init() { file_fsm_logpb_log_proto_init() }
@@ -10607,6 +10626,7 @@ func file_fsm_logpb_log_proto_init() {
 		(*Item_DelayedPut)(nil),
 		(*Item_DelayedCancel)(nil),
 		(*Item_ShareSettle)(nil),
+		(*Item_DelayedPublish)(nil),
 		(*Item_HistoryPut)(nil),
 		(*Item_HistoryRemove)(nil),
 		(*Item_HistorySeal)(nil),

@@ -241,7 +241,8 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 	case "delayed_limit":
 		return KindLimit, "limit of delayed messages reached", "raise delayed.max_messages or delayed.max_bytes, or cancel some delayed messages"
 	case DelayedLate:
-		return KindQueue, "a delayed message was overdue by more than delayed.max_late", "publish it again if it is still wanted; raise delayed.max_late to outlast longer outages"
+		return KindQueue, "a delayed message was overdue by more than delayed.max_late",
+			"unless it has expired, it waits in mqcluster delayed list: run mqcluster delayed publish FILTER or mqcluster delayed clear FILTER --overdue"
 	case DelayedDenied:
 		return KindQueue, "the publisher of a delayed message lost access before it was due", "if that was not intended, restore its access and publish the message again"
 	case "history_unreadable":

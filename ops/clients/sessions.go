@@ -116,9 +116,21 @@ func (s *Service) PurgeSession(ctx context.Context, client string) (out api.Sess
 	if out.Purged, _, err = s.Store.Waiting(client, maxQueueCount); err != nil {
 		return out, err
 	}
-	out.More = out.Purged == maxQueueCount
+	count := out.Purged
+	if out.More = out.Purged == maxQueueCount; out.More {
+		// This is fast for any length, but counts a message once for each filter that it matches.
+		backlogs, err := s.Store.Backlogs(s.Store.WaitsWith(client))
+		if err != nil {
+			return out, err
+		}
+		count = 0
+		for _, b := range backlogs {
+			count += int(b.Messages)
+		}
+	}
+	api.AuditCount(ctx, count)
 	// Apply limits a trim to the entries before its own, so the largest position means everything queued so far.
-	trim := &logpb.Trim{}
+	trim := &logpb.Trim{Dropped: uint64(count)}
 	for _, name := range s.Store.WaitsWith(client) {
 		if sess := s.Store.Session(name); sess != nil {
 			trim.Sessions = append(trim.Sessions, &logpb.SessionTrim{Client: name, Incarnation: sess.Incarnation, To: 1<<63 - 1})

@@ -81,7 +81,7 @@ func toAPIDelayed(d *logpb.Delayed) api.DelayedMessage {
 	return api.DelayedMessage{
 		Position: fsm.Offset{Pos: session.Pos(d.Pos)}.String(), Due: time.UnixMilli(d.Due), Topic: d.Topic,
 		Payload: bytes.Clone(d.Payload[:min(len(d.Payload), api.TailPayload)]), Size: len(d.Payload),
-		QoS: int(d.Qos), Retain: d.Retain, Publisher: d.Client, User: d.User,
+		QoS: int(d.Qos), Retain: d.Retain, Publisher: d.Client, User: d.User, Overdue: d.Overdue,
 	}
 }
 
@@ -91,19 +91,29 @@ func (s *Service) CancelDelayed(ctx context.Context, position string) (api.Chang
 	if err != nil || at.N != 0 {
 		return api.Change{}, fault.Errorf(fault.Invalid, "%.60q is not a valid position: use one from mqcluster delayed list", position)
 	}
+	api.AuditCount(ctx, 1)
 	cancel := &logpb.DelayedCancel{Pos: uint64(at.Pos)}
 	return s.Changes.Commit(ctx, &logpb.Item{Kind: &logpb.Item_DelayedCancel{DelayedCancel: cancel}})
 }
 
 // ClearDelayed cancels the delayed messages whose topics match a filter. It does not count those that are published meanwhile.
-func (s *Service) ClearDelayed(ctx context.Context, filter string) (out api.DelayedCleared, err error) {
+func (s *Service) ClearDelayed(ctx context.Context, filter string) (api.DelayedCleared, error) {
+	return s.clearDelayed(ctx, filter, false)
+}
+
+// ClearOverdue is like ClearDelayed, but cancels only overdue messages.
+func (s *Service) ClearOverdue(ctx context.Context, filter string) (api.DelayedCleared, error) {
+	return s.clearDelayed(ctx, filter, true)
+}
+
+func (s *Service) clearDelayed(ctx context.Context, filter string, onlyOverdue bool) (out api.DelayedCleared, err error) {
 	out.NotApplied = []string{}
 	if err := cmp.Or(checkDelayedFilter(filter), s.Changes.CatchUp(ctx)); err != nil {
 		return out, err
 	}
 	var cancels []*logpb.Item
 	err = s.Store.EachDelayed(0, 0, func(d *logpb.Delayed) bool {
-		if topics.Match(filter, d.Topic) && listing.Includes(ctx, d.Tenant) {
+		if (d.Overdue || !onlyOverdue) && topics.Match(filter, d.Topic) && listing.Includes(ctx, d.Tenant) {
 			cancels = append(cancels, &logpb.Item{Kind: &logpb.Item_DelayedCancel{DelayedCancel: &logpb.DelayedCancel{Pos: d.Pos}}})
 		}
 		return true
@@ -111,18 +121,60 @@ func (s *Service) ClearDelayed(ctx context.Context, filter string) (out api.Dela
 	if err != nil || len(cancels) == 0 {
 		return out, err
 	}
-	var gone atomic.Int64
+	var cancelled atomic.Int64
 	last, err := s.Changes.ProposeEach(ctx, cancels, func(_ int, err error) error {
-		if err != nil && fault.From(err).Code == fault.DelayedNotFound {
-			gone.Add(1)
+		if err == nil {
+			cancelled.Add(1)
+		} else if fault.From(err).Code == fault.DelayedNotFound {
 			return nil
 		}
 		return err
 	})
+	out.Cancelled = int(cancelled.Load())
+	api.AuditCount(ctx, out.Cancelled)
 	if err != nil {
 		return out, fmt.Errorf("not all of the %d messages were cancelled; run the command again: %w", len(cancels), err)
 	}
-	out.Cancelled = len(cancels) - int(gone.Load())
 	out.Change, err = s.Changes.AwaitApplied(ctx, last)
+	return out, err
+}
+
+// One command publishes at most this many overdue messages, and stops after this many bytes, so that it does not delay others.
+const (
+	maxPublishStep      = 64
+	maxPublishStepBytes = 4 << 20
+)
+
+// PublishOverdue publishes the overdue messages whose topics match a filter, in the order in which they were due.
+func (s *Service) PublishOverdue(ctx context.Context, filter string) (out api.DelayedPublished, err error) {
+	out.NotApplied = []string{}
+	if err := cmp.Or(checkDelayedFilter(filter), s.checkDiskSpace(), s.Changes.CatchUp(ctx)); err != nil {
+		return out, err
+	}
+	var steps [][]uint64
+	room := 0
+	err = s.Store.EachDelayed(0, 0, func(d *logpb.Delayed) bool {
+		if d.Overdue && topics.Match(filter, d.Topic) && listing.Includes(ctx, d.Tenant) {
+			if room <= 0 || len(steps[len(steps)-1]) == maxPublishStep {
+				steps, room = append(steps, nil), maxPublishStepBytes
+			}
+			steps[len(steps)-1] = append(steps[len(steps)-1], d.Pos)
+			room -= len(d.Payload)
+		}
+		return true
+	})
+	if err != nil || len(steps) == 0 {
+		return out, err
+	}
+	var r fsm.Result
+	for _, positions := range steps {
+		publish := &logpb.Item_DelayedPublish{DelayedPublish: &logpb.DelayedPublish{Positions: positions}}
+		if r, err = s.Changes.Cluster.ProposeResult(ctx, &logpb.Item{Kind: publish, Tenant: api.TenantFrom(ctx)}); err != nil {
+			return out, fmt.Errorf("only %d messages are known to be published; run the command again: %w", out.Published, err)
+		}
+		out.Published, out.Skipped = out.Published+r.Count, out.Skipped+len(positions)-r.Count
+		api.AuditCount(ctx, out.Published)
+	}
+	out.Change, err = s.Changes.AwaitApplied(ctx, r.Pos.Index())
 	return out, err
 }

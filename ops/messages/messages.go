@@ -76,6 +76,7 @@ func (s *Service) Register(o *api.Operations) {
 	o.Topics, o.Routes, o.Retained = s.Topics, s.Routes, s.Retained
 	o.RetainedAt, o.CountRetained = s.RetainedAt, s.CountRetained
 	o.ClearRetained, o.ClearOldRetained, o.ClearDelayed = s.ClearRetained, s.ClearOldRetained, s.ClearDelayed
+	o.ClearOverdue, o.PublishOverdue = s.ClearOverdue, s.PublishOverdue
 	o.Request, o.ListDelayed, o.CancelDelayed = s.Request, s.ListDelayed, s.CancelDelayed
 }
 

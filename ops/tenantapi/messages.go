@@ -21,6 +21,7 @@ func (d Deps) addMessages(o *api.Operations) {
 	o.Retained, o.RetainedAt, o.ClearRetained = do(d, scope.retained), do(d, scope.retainedAt), do(d, scope.clearRetained)
 	o.RecordedMessages, o.Tail = do(d, scope.recordedMessages), d.tail
 	o.Request, o.ListDelayed, o.CancelDelayed = do(d, scope.request), do(d, scope.listDelayed), unchanged(d, d.Park.CancelDelayed)
+	o.ClearOverdue, o.PublishOverdue = do(d, scope.clearOverdue), do(d, scope.publishOverdue)
 	o.ClearDelayed, o.CountRetained = do(d, scope.clearDelayed), do(d, scope.countRetained)
 	o.ClearOldRetained = do(d, scope.clearOldRetained)
 }
@@ -145,6 +146,14 @@ func (s scope) listDelayed(ctx context.Context, q api.DelayedQuery) (api.Page[ap
 
 func (s scope) clearDelayed(ctx context.Context, filter string) (api.DelayedCleared, error) {
 	return s.Park.ClearDelayed(ctx, s.delayedFilter(filter))
+}
+
+func (s scope) clearOverdue(ctx context.Context, filter string) (api.DelayedCleared, error) {
+	return s.Park.ClearOverdue(ctx, s.delayedFilter(filter))
+}
+
+func (s scope) publishOverdue(ctx context.Context, filter string) (api.DelayedPublished, error) {
+	return s.Park.PublishOverdue(ctx, s.delayedFilter(filter))
 }
 
 func (s scope) delayedFilter(short string) string {

@@ -163,7 +163,11 @@ export const remedies = {
   },
   delayed_invalid: { pages: ['device'], cause: '延迟消息的延迟时间无效或缺少主题', zh: '发布到 $delayed/秒数/主题，秒数为 1 到 4294967' },
   delayed_limit: { pages: ['delayedLimits'], cause: '延迟消息已达到上限', zh: '调高 delayed.max_messages 或 delayed.max_bytes，或取消部分延迟消息' },
-  delayed_late: { pages: ['delayedLimits'], cause: '延迟消息的逾期时间超过了 delayed.max_late', zh: '如仍需要，请重新发布；调高 delayed.max_late 可容忍更长的停机' },
+  delayed_late: {
+    pages: ['delayedLimits'], cause: '延迟消息的逾期时间超过了 delayed.max_late',
+    en: 'unless it has expired, it is kept: publish or cancel it with the command line or the API',
+    zh: '未过期的消息仍被保留：请通过命令行或 API 发布或取消它',
+  },
   delayed_denied: { pages: ['device'], cause: '延迟消息到期前，其发布者已失去权限', zh: '如非有意，请恢复其权限并重新发布该消息' },
   history_unreadable: {
     pages: ['histories', 'nodes'], cause: '找不到 $history 订阅的起点',

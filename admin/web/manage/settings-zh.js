@@ -14,7 +14,7 @@ export const settingsInChinese = {
   'clock.after_outage': '所有节点都停机的时间是否计入过期时间：hold（不计入）或 follow（计入）。',
   'cluster.voters': '投票节点的最大数量：3 或 5；其余节点不参与投票。',
   'delayed.max_bytes': '等待中的延迟消息的最大字节数；超出后新的延迟消息会被拒绝。',
-  'delayed.max_late': '延迟消息逾期多久之内仍会发布（例如停机之后）；0 表示不限。',
+  'delayed.max_late': '延迟消息逾期多久之内仍会发布（例如停机之后）；更晚的消息会被搁置，等待运维人员处理；0 表示不限。',
   'delayed.max_messages': '等待中的延迟消息的最大条数；超出后新的延迟消息会被拒绝。',
   'devices.max': '设备记录的最大数量；只连接过一次的设备最先被删除。',
   'devices.max_age': '设备事件的保留时长，例如 90d；也适用于只连接过一次且没有持久会话的客户端记录。0 表示永久保留。',

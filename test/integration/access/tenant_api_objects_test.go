@@ -164,6 +164,8 @@ func (o *ownedObjects) trafficCalls() map[string]tenantCall {
 		"ClearRetained":    {request: o.topic, prepare: o.addRetained},
 		"ClearOldRetained": {request: api.OldRetained{Filter: o.topic, OlderThan: "0s"}, shows: `"cleared":1`, prepare: o.addRetained},
 		"ListDelayed":      {request: api.DelayedQuery{}, shows: o.marker},
+		"ClearOverdue":     {request: "#"},
+		"PublishOverdue":   {request: "#"},
 		"ClearDelayed":     {request: "none/#"},
 		"Problems":         {request: emptyRequest(new(api.Operations).Problems)},
 		"CancelDelayed":    {request: o.position},

@@ -58,16 +58,37 @@ func TestDelayedMessagesAfterAnOutage(t *testing.T) {
 		sent := time.Now()
 		harness.Says(t, s.AskAs(token, "POST", "publish", harness.Fields{"topic": "$delayed/13/lamp", "text": "later", "qos": 1}), "status 200", `"position"`)
 		n.CLI("verify")
-		n.Connect(harness.Clean("timer")).Pub("$delayed/2/lamp", 1, false, "overdue")
+		timer := n.Connect(harness.Clean("timer"))
+		timer.Pub("$delayed/2/lamp", 1, false, "overdue")
+		timer.Pub("$delayed/2/door", 1, false, "unwanted")
+		timer.Pub("$delayed/9999/door", 1, false, "not due")
 		n.Kill()
 		time.Sleep(5 * time.Second) // the outage
 		n.Start()
 		n.WaitReady(harness.Patience)
-		got := harness.Payloads(n.Connect(harness.Persistent("lamp", 3600)).Messages(1, harness.Patience))
+		lamp := n.Connect(harness.Persistent("lamp", 3600))
+		got := harness.Payloads(lamp.Messages(1, harness.Patience))
 		if after := time.Since(sent); got != "later" || after < 13*time.Second || after > 16*time.Second {
 			t.Errorf("%q came after %v", got, after)
 		}
 		harness.Await(t, harness.Patience, func() bool { return strings.Contains(n.CLI("problems", "-o", "json"), "delayed_late") },
-			func() string { return "the dropped message is not among the problems" })
+			func() string { return "the overdue message is not among the problems" })
+
+		if all := delayedMessages(n, "#"); len(all) != 3 || !all[0].Overdue || !all[1].Overdue || all[2].Overdue {
+			t.Fatalf("these wait: %+v", all)
+		}
+		n.CLI("verify")
+		harness.Says(t, n.CLI("delayed", "clear", "door", "--overdue"), "cancelled: 1")
+		harness.Says(t, n.CLI("delayed", "publish", "#"), "published: 1")
+		harness.Says(t, n.CLI("delayed", "publish", "#"), "published: 0")
+		if got := harness.Payloads(lamp.Messages(1, harness.Patience)); got != "overdue" || len(delayedMessages(n, "#")) != 1 {
+			t.Errorf("%q came, and these wait: %+v", got, delayedMessages(n, "#"))
+		}
+		harness.Says(t, n.CLI("audit", "list"), "delayed/clear-overdue", "messages: 1")
+		for reason, want := range map[string]float64{"delayed_late": 0, "delayed_cancelled": 1} {
+			if got := n.Metric(`mqcluster_queue_dropped_total{reason="` + reason + `"}`); got != want {
+				t.Errorf("%v messages are counted as %s", got, reason)
+			}
+		}
 	})
 }

@@ -68,6 +68,10 @@ func TestEndedSessionsAreCounted(t *testing.T) {
 		for _, client := range []string{"ended", "cleaned", "expires"} {
 			p.PubMany(0, 3, harness.QueueNumbers("to/"+client))
 		}
+		p.PubMany(0, 2, harness.QueueNumbers("to/idle"))
+		n.CLI("session", "purge", "idle")
+		counted("purged", 2)
+		harness.Says(t, n.CLI("audit", "list"), "session/purge", "messages: 2")
 		n.CLI("session", "end", "idle")
 		n.CLI("session", "end", "ended")
 		counted("session_ended", 3)
