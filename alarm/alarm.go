@@ -40,6 +40,7 @@ type Inputs struct {
 	FullQueues   fsm.FullQueues
 	Tenants      []api.Tenant
 	ShareRefused map[string]int // the number of refused messages of each share group that has some
+	ShareEnded   []string       // the sorted names of the groups that have some, and no members; they are not in ShareRefused
 	// ClusterClock is the wall time by which the cluster goes, measured like NodeStatus.Clock.
 	ClusterClock time.Duration
 	// NoStandbyFor is how long no host has been seen that could take the floating address.
@@ -154,8 +155,8 @@ func Evaluate(o *api.Overview, f Inputs) []api.Alarm {
 	}
 	checkTenantQuotas(addAbout, f.Tenants)
 	checkTenantFloods(addAbout, f.Tenants)
-	checkShareGroups(addAbout, f.ShareRefused)
 	checkRefusingQueues(add, f.FullQueues)
+	checkShareGroups(addAbout, f.ShareRefused, f.ShareEnded)
 	checkVotersAndVersions(add, o, health)
 	checkZones(add, o)
 	checkEndpoint(add, o, f.NoStandbyFor)

@@ -44,8 +44,10 @@ var chinese = map[string]string{
 		"共享订阅组 %s 中，%s，最早的已等待 %v。%s（mqcluster share show）。",
 	"Its workers are too slow: speed them up, or add more": "" +
 		"其工作进程太慢：请加快处理速度，或增加工作进程",
-	"None of its workers is connected: start them before their sessions expire, which deletes the messages": "" +
-		"其工作进程都不在线：请在它们的会话过期之前启动它们，否则这些消息会被删除",
+	"None of its workers is connected: start them before their sessions expire, which sets the messages aside": "" +
+		"其工作进程都不在线：请在它们的会话过期之前启动它们，否则这些消息会被搁置",
+	"Only some of its workers may read them, and those are offline or too slow: start them, or permit others": "" +
+		"只有部分工作进程可以读取这些消息，而它们不在线或太慢：请启动它们，或给其他工作进程授权",
 	"They are held up by %s: read the log of that worker, and restart it": "" +
 		"消息卡在 %s：请查看该工作进程的日志并重启它",
 	"Node %s has %d of at most %d clients, so it cannot take over those of a node that fails: raise limits.max_connections, or add a node.": "" +
@@ -246,8 +248,11 @@ var chinese = map[string]string{
 	"devices":      "台设备",
 	"addresses":    "个地址",
 	"client IDs":   "个客户端 ID",
-	"Share group %s has set aside %s on which its workers keep failing: inspect, and then retry or discard (mqcluster share refused).": "" +
-		"共享订阅组 %s 已搁置 %s，因为成员处理它们时反复失败：请查看后重试或丢弃（mqcluster share refused）。",
+	"Share group %s has set aside %s: find out why, and then retry or discard (mqcluster share refused).": "" +
+		"共享订阅组 %s 已搁置 %s：请查明原因后重试或丢弃（mqcluster share refused）。",
+	"The backlog of %s without members is set aside, such as that of %s: " +
+		"start the workers and then retry it (mqcluster share refused GROUP --retry), or discard it (--clear, or --clear --ended for all such groups).": "" +
+		"%s已没有成员，其积压已被搁置，例如 %s：请启动工作进程后重试（mqcluster share refused GROUP --retry），或将其丢弃（--clear；--clear --ended 针对所有这样的组）。",
 	"messages do not get through to %s (%s)": "消息无法送达 %s（%s）",
 	"the workers of %s keep disconnecting while they process a message": "" +
 		"%s的成员在处理消息时反复断开连接",

@@ -9,6 +9,10 @@ var chineseCauses = map[string]string{ //nolint:gosec // translations, not crede
 	"the publisher of a delayed message lost access before it was due": "延迟消息到期前，其发布者已失去权限",
 
 	"workers disconnect while they process a message, which is tried again later": "成员在处理消息时断开连接，该消息稍后会重试",
+	"the last member of a share group left, and its backlog was set aside":        "共享订阅组的最后一个成员已离开，其积压已被搁置",
+	"a message that no member of a share group may read or receive was set aside": "共享订阅组中没有成员可以读取或接收的消息已被搁置",
+	"messages of a share group discarded after a worker refused them, or lost access during their QoS 2 delivery": "" +
+		"共享订阅组的消息被丢弃：成员拒收了消息，或在 QoS 2 投递过程中失去了权限",
 	"a message on which workers keep failing was set aside":                       "成员反复处理失败的消息已被搁置",
 	"a worker has not acknowledged some messages, which wait until it reconnects": "成员未确认部分消息，这些消息要等到它重新连接",
 	"disconnected a worker whose window is full of unacknowledged messages":       "成员的窗口被未确认的消息占满，已断开其连接",

@@ -33,6 +33,8 @@ type StalledGroup struct {
 	Backlog   int    `json:"backlog"`
 	Oldest    int64  `json:"oldest"` // wall time, ms
 	Connected bool   `json:"connected"`
+	// Deferred is set if some of the messages wait because not every member may take them.
+	Deferred bool `json:"deferred,omitempty"`
 	// Holders are the members that hold the messages that are too old.
 	Holders Overdue `json:"holders,omitzero"`
 }
@@ -52,6 +54,7 @@ func (c *fleetCounter) findStalledGroups() error {
 			continue
 		}
 		stalled, isExpected := StalledGroup{Name: name, Backlog: int(g.Waiting), Oldest: moment.ToMillis(c.store.Wall(g.Oldest))}, false
+		stalled.Deferred = g.Deferred > 0
 		for _, m := range g.Members {
 			stalled.Backlog, stalled.Connected = stalled.Backlog+m.Held, stalled.Connected || m.Node != "" && !m.Suspended
 			isExpected = isExpected || !c.isRetired(m.Client, m.User, c.now)
@@ -70,9 +73,11 @@ func stalledGroupAlarms(f Inputs, now time.Time) (all []api.Alarm) {
 	for _, g := range f.Fleet.Groups {
 		cause := say("Its workers are too slow: speed them up, or add more")
 		if !g.Connected {
-			cause = say("None of its workers is connected: start them before their sessions expire, which deletes the messages")
+			cause = say("None of its workers is connected: start them before their sessions expire, which sets the messages aside")
 		} else if g.Holders.Count > 0 {
 			cause = say("They are held up by %s: read the log of that worker, and restart it", g.Holders.examples(f.Policy))
+		} else if g.Deferred {
+			cause = say("Only some of its workers may read them, and those are offline or too slow: start them, or permit others")
 		}
 		a := newAlarm(api.AlarmWarning, shareStalled, "", g.Name, say("In share group %s, %s, the oldest for %v. %s (mqcluster share show).",
 			named(g.Name), plural(g.Backlog, "message is queued", "messages are queued"), roughDuration(now.Sub(moment.FromMillis(g.Oldest))), cause))
@@ -82,12 +87,20 @@ func stalledGroupAlarms(f Inputs, now time.Time) (all []api.Alarm) {
 	return all
 }
 
-// checkShareGroups raises an alarm for each of the first share groups that have refused messages.
-func checkShareGroups(addAbout func(string) addFunc, refused map[string]int) {
+// checkShareGroups raises an alarm for each of the first share groups that have refused messages, and one for all
+// that have ended, because an application may use a new name for each run.
+func checkShareGroups(addAbout func(string) addFunc, refused map[string]int, ended []string) {
+	if len(ended) > 0 {
+		first := auth.Shorten(ended[0], maxNameBytes)
+		add := addAbout(first)
+		add(api.AlarmWarning, shareRefused, "", "The backlog of %s without members is set aside, such as that of %s: "+
+			"start the workers and then retry it (mqcluster share refused GROUP --retry), or discard it (--clear, or --clear --ended for all such groups).",
+			plural(len(ended), "share group", "share groups"), named(first))
+	}
 	names := slices.Sorted(maps.Keys(refused))
 	for _, name := range names[:min(len(names), maxGroups)] {
 		add := addAbout(auth.Shorten(name, maxNameBytes))
-		add(api.AlarmWarning, shareRefused, "", "Share group %s has set aside %s on which its workers keep failing: "+
-			"inspect, and then retry or discard (mqcluster share refused).", named(name), plural(refused[name], "message", "messages"))
+		add(api.AlarmWarning, shareRefused, "", "Share group %s has set aside %s: "+
+			"find out why, and then retry or discard (mqcluster share refused).", named(name), plural(refused[name], "message", "messages"))
 	}
 }

@@ -15,15 +15,16 @@ import (
 type Shares struct {
 	// The response has a warning if the group has no members.
 	SetShare   Do[ShareRequest, Change]         `rest:"PUT /v1/shares/{name}" audit:"share/set" does:"Set how a share group distributes its messages."`
-	ListShares Do[ShareQuery, Page[ShareGroup]] `rest:"GET /v1/shares" does:"List the share groups that have members or a strategy, by name."`
+	ListShares Do[ShareQuery, Page[ShareGroup]] `rest:"GET /v1/shares" does:"List the share groups that have members, a strategy or refused messages, by name."`
 	ShowShare  Do[string, ShareGroup]           `rest:"GET /v1/shares/{name}" does:"Get the strategy, members and backlog of a share group."`
 
 	ListShareMembers Do[ShareMemberQuery, ShareMembers] `rest:"GET /v1/shares/{name}/members" does:"List the members of a share group, by filter and client ID."`
 
 	// The list also has the messages that have failed and wait for another attempt.
-	ListShareRefused    Do[ShareRefusedQuery, Page[ShareRefused]] `rest:"GET /v1/shares/{name}/refused" role:"operator" does:"List the messages on which the members of a share group keep failing."`
-	RetryShareRefused   Do[ShareSelection, connector.Moved]       `rest:"POST /v1/shares/{name}/retry" role:"operator" audit:"share/retry" defaults:"" does:"Give the refused messages of a share group to its members again."`
-	DiscardShareRefused Do[ShareSelection, connector.Moved]       `rest:"POST /v1/shares/{name}/discard" role:"operator" audit:"share/discard" defaults:"" does:"Delete the refused messages of a share group."`
+	ListShareRefused Do[ShareRefusedQuery, Page[ShareRefused]] `rest:"GET /v1/shares/{name}/refused" role:"operator" does:"List the messages that a share group has set aside."`
+	// The messages of a filter that has no members stay set aside, which the response says in its fields left and full.
+	RetryShareRefused   Do[ShareSelection, connector.Moved] `rest:"POST /v1/shares/{name}/retry" role:"operator" audit:"share/retry" defaults:"" does:"Give the refused messages of a share group to its members again."`
+	DiscardShareRefused Do[ShareSelection, connector.Moved] `rest:"POST /v1/shares/{name}/discard" role:"operator" audit:"share/discard" defaults:"" does:"Delete the refused messages of a share group."`
 }
 
 // ShareRequest sets the strategy of a share group, which need not have members yet.
@@ -73,10 +74,11 @@ type ShareRefusedQuery struct {
 	Brief bool `query:"brief"` // return only the first 4 KiB of each payload, and end the page after about 256 KiB
 }
 
-// ShareRefused is a message on which the members of a share group keep failing.
+// ShareRefused is a message that a share group has set aside, or on which its members keep failing.
 type ShareRefused struct {
 	connector.Refused
 	Filter   string `json:"filter"`   // the whole filter, $share/NAME/FILTER
+	Cause    string `json:"cause"`    // one of: failed, denied (no member may read it), too_large (for those that may) or ended (with its group)
 	Attempts int    `json:"attempts"` // how many connections have ended without acknowledging it
 	Member   string `json:"member"`   // the client ID of the last of them
 	// When it gets another attempt; absent if it waits for an operator. Each attempt changes its position.
@@ -117,7 +119,7 @@ type ShareGroup struct {
 	Strategy string `json:"strategy"` // one of: spread, topic, client or first
 	Version  string `json:"version"`  // changes with the strategy; send it as if_version
 	ShareBacklog
-	// Each filter has its own members and backlog. The list is empty if the group has no members.
+	// Each filter has its own members and backlog. A filter without members is listed only if it has refused messages.
 	Filters     []ShareFilter `json:"filters"`
 	FilterCount int           `json:"filter_count"` // the number of all its filters
 	MemberCount int           `json:"member_count"` // the number of clients that are members
@@ -135,7 +137,9 @@ type ShareBacklog struct {
 	Full   bool      `json:"queue_full,omitempty"` // a queue is at a limit, so its oldest messages are dropped
 	// How many of the waiting messages have failed, and get another attempt later.
 	Retrying int64 `json:"retrying"`
-	// The number of messages that have failed too often and wait for an operator. They are not part of the backlog.
+	// How many of the waiting messages only some members may read or receive.
+	Deferred int64 `json:"deferred,omitempty"`
+	// The number of messages that are set aside and wait for an operator. They are not part of the backlog.
 	Refused int64 `json:"refused"`
 }
 
@@ -144,6 +148,8 @@ type ShareFilter struct {
 	Filter string `json:"filter"` // the whole filter, $share/NAME/FILTER
 	ShareBacklog
 	Members []ShareMember `json:"members"` // by client ID
+	// Why the first of the refused messages was set aside, as a sentence; absent if there is none.
+	RefusedReason string `json:"refused_reason,omitempty"`
 }
 
 // ShareMember is a client with a shared subscription.

@@ -112,6 +112,7 @@ type client struct {
 	droppedDenied    atomic.Int32  // the same for messages that it may not receive
 	deniedCheckedAt  atomic.Int64  // the tick of the last reportDeniedSubscriptions
 	skippedJobs      atomic.Int32
+	discardedJobs    atomic.Int32
 	closeDeadline    atomic.Int64 // tick at which the socket is closed by force; 0 if none
 	flow             socketProgress
 	totals           connTotals

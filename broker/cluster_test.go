@@ -436,6 +436,7 @@ func (n *node) Holder(client string) fsm.Holder               { return n.store.H
 func (n *node) Leased() bool                                  { return !n.unleased.Load() }
 func (n *node) Queues(topic string) bool                      { return n.store.Queues(topic) }
 func (n *node) Groups(topic string, last *fsm.GroupCount) int { return n.store.Groups(topic, last) }
+func (n *node) Reached() uint32                               { return n.store.Reached() }
 func (n *node) GroupsOf(filter string) int                    { return n.store.GroupsOf(filter) }
 
 func (n *node) HasUnreachableMember(topic string, reachable func(string) bool) bool {

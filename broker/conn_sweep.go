@@ -148,6 +148,7 @@ func (c *client) reportDrops() {
 	c.reportDeniedSubscriptions()
 	c.reportDropCount(&c.refusedDelayed, refusedDelayLimit, "refusing delayed messages because too many are waiting")
 	c.reportDropCount(&c.skippedJobs, problems.AckSkipped, "a member of a share group has not acknowledged some messages")
+	c.reportDropCount(&c.discardedJobs, problems.ShareDiscarded, "discarding messages of a share group that may go to no other member")
 	c.reportDropCount(&c.singleCopies, problems.SingleCopy, "sending one copy for several subscription identifiers")
 }
 

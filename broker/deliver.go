@@ -194,14 +194,15 @@ func (c *client) leaveInStore(pos session.Pos, mg *mergedSubs, m *session.Messag
 // offerDurable queues a copy of a message that is also in the session's stored queue. The caller holds mu.
 func (c *client) offerDurable(pos session.Pos, mg *mergedSubs, enc *packetCache) {
 	c.out.trackUnacked(pos, mg.copyID())
-	if !c.checkDeliverable(enc.m, 1, mg) {
+	misdirected := mg.shared && c.b.isMisdirected(enc.m, mg, &c.encoder)
+	if !misdirected && !c.checkDeliverable(enc.m, 1, mg) {
 		c.recordIfExpired(enc.m, pos)
 		c.settle(pos, mg.copyID())
 		return
 	}
 	msg := c.newOutMessage(mg, enc)
 	msg.pos, msg.copyID, msg.durable, msg.isJob = pos, mg.copyID(), true, mg.shared
-	msg.qos2Logged = msg.qos == 2
+	msg.qos2Logged, msg.misdirected = msg.qos == 2, misdirected
 	c.pushMessage(msg)
 }
 

@@ -198,7 +198,7 @@ func (c *client) resumeSkipped(out session.Out, subs []session.Subscription) {
 	}
 	m := outMessage{
 		m: out.Message, pos: out.Pos, copyID: out.Copy, ids: mg.subIDs(), id: out.PacketID, qos: 1, dup: true, skipped: true,
-		retain: out.Message.Retain && mg.keepRetain,
+		retain: out.Message.Retain && mg.keepRetain, shared: out.Share != "",
 	}
 	if !out.QoS1 {
 		m.qos, m.qos2Logged = 2, true

@@ -1,7 +1,9 @@
 package broker
 
 import (
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
+	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
 // Permissions are checked when a message is queued. The writer checks them again for a message that was queued before they
@@ -32,10 +34,18 @@ func (k *queuedChecks) denies(m *outMessage) bool {
 		(!k.perms.MayReceive(m.m.Topic) || m.replayed != nil && !k.perms.MayReceive(m.replayed.topic))
 }
 
-// stopAtDeniedJob ends the connection if its next message is a job that the client may no longer receive, and reports
+// isMisdirected reports whether apply has given a member a job that it cannot be sent. That happens if the rules have just
+// changed, or if the connection is older than LevelV070. Below that level such a job is dropped, because apply would give it
+// to the member again.
+func (b *Broker) isMisdirected(m *session.Message, mg *mergedSubs, to *encoder) bool {
+	return (mg.denied || !to.fitsMaxPacket(m, 1, mg.subIDs())) && b.deps.Log.Reached() >= fsm.LevelV070
+}
+
+// stopAtDeniedJob ends the connection if its next message is a job that the client may not receive, and reports
 // whether it did. The job stays unacknowledged, and so goes to another member without a failed attempt.
 func (c *client) stopAtDeniedJob(next *outMessage) bool {
-	if !next.isJob || c.out.isReturned(next) || !c.out.checks.denies(next) {
+	wasSkippedJob := next.skipped && next.shared && next.qos == 1 && c.b.deps.Log.Reached() >= fsm.LevelV070
+	if !next.isJob && !wasSkippedJob || c.out.isReturned(next) || !next.misdirected && !c.out.checks.denies(next) {
 		return false
 	}
 	c.accessEnded.Store(&groupRulesChanged)
@@ -52,6 +62,9 @@ func (c *client) withhold(m *outMessage) bool {
 	f, isInflight := o.inflight.get(m.id)
 	if m.qos == 2 && m.dup && isInflight {
 		c.countDrop(dropDenied, m.m, m.pos)
+		if m.shared {
+			c.addToReport(&c.discardedJobs, 1)
+		}
 		c.releaseWithoutPublish(m.id, f)
 		return true
 	}

@@ -261,3 +261,49 @@ func TestWorkerThatMayReceiveNothingTakesNoJobs(t *testing.T) {
 		connect(t, n, 5, "other").subscribe(sub("$share/g/jobs", 1)).wantOnly("in flight", "new")
 	})
 }
+
+// Apply does not know why the first worker is denied, as for a connection that is older than the feature level.
+func TestMisdirectedJobGoesToAnotherWorker(t *testing.T) {
+	for qos := byte(1); qos <= 2; qos++ {
+		runOnVirtualTime(t, fmt.Sprint(qos), func(t *testing.T) {
+			c := newCluster(t, 2, Config{})
+			n, p := c.nodes[0], connect(t, c.nodes[1], 5, "p")
+			n.deny(func(_ bool, topic string) bool { return topic == "jobs/secret" })
+			w := connect(t, n, 5, "w", persistent).subscribe(sub("$share/g/jobs/#", qos))
+			p.publish("jobs/secret", "job", qos, false)
+			w.closedWithout(packets.Publish)
+			connect(t, c.nodes[1], 5, "other").subscribe(sub("$share/g/jobs/#", qos)).wantOnly("job")
+			n.wantWithheld(0)
+		})
+	}
+}
+
+func TestLargeJobGoesToAWorkerThatCanReceiveIt(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T) {
+		n, large := newCluster(t, 1, Config{}).nodes[0], strings.Repeat("x", 200)
+		p, w := connect(t, n, 5, "p"), connect(t, n, 5, "w", persistent).subscribe(sub("$share/g/jobs", 1))
+		w.cut(n, "w")
+		p.publish("jobs", large, 1, false)
+		other := connect(t, n, 5, "other", persistent).subscribe(sub("$share/g/jobs", 1))
+		other.expect(packets.Publish)
+		other.cut(n, "other")
+		// It returns with a limit, while it still holds the job.
+		other = connect(t, n, 5, "other", persistent, func(c *packets.Packet) { c.Properties.MaximumPacketSize = 100 })
+		p.publish("jobs", large, 1, false)
+		p.publish("jobs", "small", 1, false)
+		other.wantOnly("small")
+		connect(t, n, 5, "w", persistent).wantOnly(large, large)
+	})
+}
+
+func TestJobThatAWorkerRefusesIsReported(t *testing.T) {
+	for qos, ack := range map[byte]byte{1: codec.TypePuback, 2: codec.TypePubrec} {
+		runOnVirtualTime(t, fmt.Sprint(qos), func(t *testing.T) {
+			n := newCluster(t, 1, Config{}).nodes[0]
+			w := connect(t, n, 5, "w").subscribe(sub("$share/g/jobs", qos))
+			connect(t, n, 5, "p").publish("jobs", "job", qos, false)
+			w.ack(ack, w.expect(packets.Publish).PacketID, codec.ReasonUnspecifiedError)
+			until(t, func() bool { return strings.Contains(n.problemLog.String(), "may go to no other member") }, "the problem is reported")
+		})
+	}
+}

@@ -41,6 +41,8 @@ type Log interface {
 	// Groups estimates how many shared subscription groups match topic, and caches the result in last. It
 	// does not block.
 	Groups(topic string, last *fsm.GroupCount) int
+	// Reached returns the feature level that the cluster has reached. It does not block.
+	Reached() uint32
 	// GroupsOf returns how many groups share a filter. It does not block.
 	GroupsOf(filter string) int
 	// Queues reports whether a QoS 0 message to topic must go through the Raft log, to be queued for an
@@ -122,6 +124,12 @@ type Bearer interface {
 	// OwnsClientID reports whether the login has decided who owns the client ID, so that the client may take over the
 	// session of another user.
 	OwnsClientID() bool
+}
+
+// Identified is implemented by Rights that depend on more than the user and client ID, like Bearer.
+type Identified interface {
+	// Identity returns all that they depend on besides, so that apply can compute them for a member of a share group.
+	Identity() *logpb.Bearer
 }
 
 // Authenticator verifies credentials and provides the permissions and quotas of users.

@@ -167,8 +167,12 @@ func (c *client) enqueueStored(q *fsm.Queued, read *storeRead) {
 			o.receipts.record(q.Message, fsm.OutcomeExtraCopy)
 		}
 		extra = extra || due
+		// A QoS 2 job whose delivery has begun cannot go back to its group [MQTT-4.8.2-5].
+		if isJob && (msg.id == 0 || msg.qos == 1) && c.b.isMisdirected(q.Message, mg, &c.encoder) {
+			msg.isJob, msg.misdirected = true, true
+		}
 		// If it has a packet ID, the writer checks the permissions, because it may have to complete a QoS 2 exchange.
-		if due && (msg.id != 0 || c.checkDeliverable(q.Message, msg.qos, mg)) {
+		if due && (msg.id != 0 || msg.misdirected || c.checkDeliverable(q.Message, msg.qos, mg)) {
 			msg.qos2Logged = msg.qos == 2
 			c.pushMessage(msg)
 			continue

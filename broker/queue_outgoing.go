@@ -181,11 +181,13 @@ type outMessage struct {
 	shared     bool // a shared subscription chose this client
 	isJob      bool // it is stored for the client only because a share group gave it, so the client is a member
 	skipped    bool // the client skipped it on an earlier connection, and its state is stored
-	seq        uint32
-	copyID     session.Copy
-	retained   *retainedAck
-	replayed   *replayAck // nil unless it comes from a history
-	queuedAt   int64      // 0 unless it is sampled for latency metrics
+	// misdirected marks a job that the client cannot be sent, and that must go back to its group.
+	misdirected bool
+	seq         uint32
+	copyID      session.Copy
+	retained    *retainedAck
+	replayed    *replayAck // nil unless it comes from a history
+	queuedAt    int64      // 0 unless it is sampled for latency metrics
 }
 
 // discardQueued empties the send queues of a closing connection and releases its backlog charge.
@@ -358,6 +360,9 @@ func (c *client) handlePuback(id uint16, reason byte) {
 	c.out.inflight.remove(id)
 	c.traceAck(id, &f, reason)
 	c.out.receipts.recordAck(&f, reason)
+	if f.isJob && reason >= 0x80 { // It must go to no other member [MQTT-4.8.2-6].
+		c.addToReport(&c.discardedJobs, 1)
+	}
 	c.noteAck(&f)
 	if f.skipped {
 		c.endOutState(id, &f)

@@ -51,7 +51,7 @@ func (c *client) claimSession(p *packets.Packet, w *session.Will, turn claimTurn
 	case r.Err == nil:
 		c.in.connected = true
 		c.reportEMQXFilters(r.Claim.Subscriptions)
-		return r.Claim, c.resumeGroups(r.Claim.Subscriptions)
+		return r.Claim, c.resumeGroups(r.Claim.IsMember)
 	case errors.Is(r.Err, fsm.ErrForeignSession):
 		c.recordRefusal(refusedForeign)
 		return nil, &refusal{codec.ReasonClientIDNotValid, "the client ID belongs to another user's session: use a different client ID"}

@@ -98,6 +98,9 @@ func (c *client) handlePubrec(id uint16, reason byte) {
 	case f.isAckPremature():
 	case reason >= 0x80:
 		o.receipts.recordAck(&f, reason)
+		if f.isJob {
+			c.addToReport(&c.discardedJobs, 1)
+		}
 		// The client refuses it: there is no PUBREL [MQTT-4.3.3-4].
 		c.traceAck(id, &f, reason)
 		c.endQoS2(id, f)

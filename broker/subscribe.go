@@ -284,6 +284,9 @@ func (c *client) subscribeDurable(reqs []*filterRequest) ([]*retainedDelivery, e
 		}
 		s.Subscriptions = append(s.Subscriptions, rec)
 	}
+	if slices.ContainsFunc(reqs, func(r *filterRequest) bool { return r.shared }) {
+		s.Reader = readerOf(c)
+	}
 	defer c.limiter.holdQuota(c, proto.Size(s))()
 	var retained []*retainedDelivery
 	err := c.submitAndWait(&logpb.Item{Kind: &logpb.Item_Subscribe{Subscribe: s}}, func(res fsm.Result) {

@@ -24,17 +24,17 @@ func (c *client) awaitGroupChange() {
 
 // resumeGroups runs before CONNACK, while nothing is sent to the client. It suspends those shared subscriptions of
 // a resumed session that the ACL rules deny, which passes their messages to the other members. Removing them would
-// delete the backlog if a mistaken rule denied all members. An offline session cannot be checked earlier, because
-// its permissions may depend on a certificate or a JWT.
-func (c *client) resumeGroups(subs []session.Subscription) error {
-	if !slices.ContainsFunc(subs, func(s session.Subscription) bool { return isSharedFilter(s.Filter) }) {
+// end the group if a mistaken rule denied all members. It also tells apply which messages this connection can be sent,
+// because that may depend on a new certificate or JWT.
+func (c *client) resumeGroups(isMember bool) error {
+	if !isMember {
 		return nil
 	}
 	perms := c.permissions()
 	c.suspended = slices.DeleteFunc(c.sharedFilters(), func(f string) bool { return mayShare(perms, f) })
-	if len(c.suspended) > 0 {
-		suspend := progressCommand(&logpb.SessionProgress{Client: c.id, Epoch: c.epoch, Suspend: c.suspended})
-		if c.submitAndWait(suspend, func(fsm.Result) {}) != nil {
+	if reader := readerOf(c); reader != nil || len(c.suspended) > 0 {
+		resume := progressCommand(&logpb.SessionProgress{Client: c.id, Epoch: c.epoch, Suspend: c.suspended, Reader: reader})
+		if c.submitAndWait(resume, func(fsm.Result) {}) != nil {
 			return c.refuseUnavailable("the cluster cannot update the session right now: try again")
 		}
 		refuse := c.newRefusalReporter()
@@ -48,6 +48,19 @@ func (c *client) resumeGroups(subs []session.Subscription) error {
 	}
 	c.awaitGroupChange()
 	return nil
+}
+
+// readerOf returns what apply needs to give a member only the messages that it can be sent. It returns nil for a connector,
+// which takes all, and below LevelV070.
+func readerOf(c *client) *logpb.Reader {
+	if c.inProcess != nil || c.b.deps.Log.Reached() < fsm.LevelV070 {
+		return nil
+	}
+	r := &logpb.Reader{User: c.user, MaxPacket: uint32(c.maxPacketOut), TopicAliases: c.maxAliases > 0}
+	if rights, ok := c.permissions().Rights.(Identified); ok {
+		r.Bearer = rights.Identity()
+	}
+	return r
 }
 
 var groupRulesChanged = KickReason{

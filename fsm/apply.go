@@ -120,6 +120,8 @@ type applier struct {
 	entrySum uint64 // the EntrySum of the entry at index
 	// deferred counts the messages that the current entry has put into the queues of share groups.
 	deferred reassignBudget
+	// endCopies counts the messages that it has copied for share groups that have ended.
+	endCopies reassignBudget
 }
 
 // begin starts a batch of entries.
@@ -176,7 +178,7 @@ func (a *applier) applyEntry(index uint64, data []byte) error {
 	if err != nil {
 		return fmt.Errorf("it cannot be decoded: %w", err)
 	}
-	a.index, a.posOffset = index, 0
+	a.index, a.posOffset, a.endCopies = index, 0, reassignBudget{}
 	if a.isRetainedExpiryDue(e.Stamp) || a.devices.shouldEvictDevices(e.Stamp) || readsQueues(e) || a.needsSplit {
 		a.splitBatch()
 	}

@@ -58,6 +58,7 @@ type Claimed struct {
 	// Logged reports whether this connection's subscriptions must go into the Raft log, because the session
 	// outlives the connection or already has some there.
 	Logged        bool
+	IsMember      bool // of a share group, also if it has unsubscribed and still holds messages
 	Subscriptions []session.Subscription
 	Replays       []session.Replay // unfinished retained deliveries, by position and filter
 	Playbacks     []Playback
@@ -132,6 +133,10 @@ const (
 	// EventWillDenied (Client, Message) reports that a will was dropped because its client has lost access. Message
 	// has only the topic.
 	EventWillDenied
+	// EventShareUnreadable (Client, Message) is like EventShareRefused, for a message that no member may take.
+	EventShareUnreadable
+	// EventShareEnded (Client, Number) reports that messages were set aside because their share group has ended.
+	EventShareEnded
 	// EventSetting reports that a cluster setting was stored or removed.
 	EventSetting
 )

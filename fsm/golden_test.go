@@ -418,6 +418,7 @@ func goldenLog(r *tape) []*raft.Log {
 	goldenClientLogins(r)
 	goldenAnswers(r)
 	goldenLeftovers(r)
+	goldenSetAside(r)
 	r.admin("a", loginItem("session", "anna", r.stamp+60_000, r.stamp+180_000))
 	r.admin("a", renewItem("session", r.stamp+120_000))
 	ahead := int64(90_000)
@@ -496,6 +497,26 @@ func goldenFailures(r *tape) {
 	epoch = r.connectDevice("a", "f-abandoned", "dev1", "offline")
 	r.release("a", &logpb.Release{Client: "f-abandoned", Epoch: epoch, Will: true, UnconfirmedSince: new(uint64(0))})
 	p.leave("f-worker", ReasonClosed)
+}
+
+// goldenSetAside has a job that is deferred for an offline member, one that no member may read, and a group that has ended.
+func goldenSetAside(r *tape) {
+	join := func(client, filter string, denied ...string) uint64 {
+		r.admin("a", readRules(client, denied...))
+		_, epoch := r.connect("a", &logpb.Claim{Client: client, Expiry: session.Never, Window: 2})
+		r.admin("a", &logpb.Item{Kind: &logpb.Item_Subscribe{Subscribe: &logpb.Subscribe{
+			Client: client, Epoch: epoch, Subscriptions: []*logpb.Subscription{{Filter: filter, Qos: 1}},
+			Reader: &logpb.Reader{User: client, MaxPacket: 1000},
+		}}})
+		return epoch
+	}
+	r.leave("a", "s-away", join("s-away", "$share/aside/aside/#", "aside/secret"))
+	join("s-last", "$share/ended/aside/#")
+	epoch := join("s-some", "$share/aside/aside/#", "aside/secret", "aside/lab")
+	for _, topic := range []string{"aside/lab", "aside/secret", "aside/open"} {
+		r.publish("a", "s-some", epoch, topic, "job", 1)
+	}
+	r.admin("a", &logpb.Item{Kind: &logpb.Item_SessionEnd{SessionEnd: &logpb.SessionEnd{Client: "s-last"}}})
 }
 
 const goldenGroup = "$share/late/l/#"

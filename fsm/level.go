@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"slices"
+
 	"google.golang.org/protobuf/proto"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -75,6 +77,13 @@ func LevelOf(item *logpb.Item) uint32 {
 	case *logpb.Item_Progress:
 		if proto.Size(k.Progress) == 0 {
 			return 0
+		}
+		if slices.ContainsFunc(k.Progress.Sessions, func(p *logpb.SessionProgress) bool { return p.Reader != nil }) {
+			return LevelV070
+		}
+	case *logpb.Item_Subscribe:
+		if k.Subscribe.GetReader() != nil {
+			return LevelV070
 		}
 	}
 	return MinLevel

@@ -110,12 +110,13 @@ func (s *Store) PickMembers(topic, publisher string, reachable func(node string)
 	for _, groups := range trie.Match(nil, topic) {
 		for _, g := range groups {
 			strategy, seed := t.strategyOf(g), s.pickSeed.Add(1)
-			to, ok := chooseByStrategy(strategy, g.memberList(), topic, publisher, seed, t.reached)
+			members := g.candidatesFor(s.Policy(), jobHeader{topic: topic})
+			to, ok := chooseByStrategy(strategy, members, topic, publisher, seed, t.reached)
 			if !ok {
 				continue
 			}
 			if to.sess.owner.Load() != nil && isCutOff(to) {
-				others := slices.DeleteFunc(slices.Clone(g.memberList()), isCutOff)
+				others := slices.DeleteFunc(slices.Clone(members), isCutOff)
 				if other, found := chooseByStrategy(strategy, others, topic, publisher, seed, t.reached); found {
 					to = other
 				}

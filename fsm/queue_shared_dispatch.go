@@ -32,8 +32,9 @@ func (a *applier) pickMembers(shared [][]*group, p session.Pos, m *session.Messa
 	for _, g := range a.shared {
 		plan := a.planOf(g)
 		if m.QoS == 0 || plan.hasQoS0 {
-			to, found := chooseByStrategy(plan.strategy, g.memberList(), m.Topic, m.Publisher, uint64(p), a.reached)
-			if found && (m.QoS == 0 || to.sub.QoS == 0) {
+			job := headerOf(m)
+			to, found := chooseByStrategy(plan.strategy, g.candidatesFor(plan.policy, job), m.Topic, m.Publisher, uint64(p), a.reached)
+			if found && (m.QoS == 0 || to.sub.QoS == 0 && (plan.subscriber == nil || to.mayTake(plan.policy, job))) {
 				picks = append(picks, to.pick())
 				continue
 			}
@@ -53,7 +54,7 @@ func (a *applier) routeShared(g *group, p session.Pos, m *session.Message, plain
 	behindUnsorted := slices.ContainsFunc(plan.unsorted, groupMember.hasQueued)
 	// A session has one acknowledgement for a position. So if it gets the message in another way too, the group's
 	// copy goes through the queue, which gives it a position of its own.
-	to, found := a.workerWithRoom(plan, partition)
+	to, found := a.workerWithRoom(plan, partition, headerOf(m))
 	if found && !behindUnsorted && to.sess.pickedAt != p && !slices.ContainsFunc(plain, func(f *filter) bool { return f.subs[to.sess] != nil }) {
 		a.addHeld(to, p, m)
 		pick := to.pick()
@@ -75,15 +76,17 @@ func (a *applier) routeShared(g *group, p session.Pos, m *session.Message, plain
 }
 
 // workerWithRoom returns the worker that can take a new message of a partition now, if there is one.
-func (a *applier) workerWithRoom(plan *dispatchPlan, partition int) (groupMember, bool) {
+func (a *applier) workerWithRoom(plan *dispatchPlan, partition int, job jobHeader) (groupMember, bool) {
 	switch {
 	case len(plan.workers) == 0:
 		return groupMember{}, false
 	case plan.strategy != ShareSpread:
-		to := plan.ownerOf(partition)
-		return to, !plan.partitions[partition].queue.hasQueued() && a.roomOf(to, math.MaxInt) > 0 && !a.isBlocked(plan, partition)
+		to, found := plan.takerOf(partition, job)
+		front, _ := plan.frontOf(partition)
+		isNext := !front.hasQueued() && front == plan.partitions[partition].queue
+		return to, found && isNext && a.roomOf(to, math.MaxInt) > 0 && !a.isBlocked(plan, partition, to)
 	}
-	to, found := a.leastLoaded(plan.workers, math.MaxInt)
+	to, found := a.leastLoaded(plan, math.MaxInt, job)
 	if planted == localMember {
 		to = preferLocalMember(plan.workers, a.node, to)
 	}
@@ -115,6 +118,7 @@ func (a *applier) dispatchScheduled(budget *reassignBudget) {
 		if g != nil {
 			a.dispatch(g, budget)
 		}
+		a.waitingGroups.update(text, g)
 		if budget.isSpent() {
 			a.pendingGroups[text] = 0
 			return
@@ -132,10 +136,11 @@ func (a *applier) dispatch(g *group, budget *reassignBudget) {
 	a.requeueRetries(g, budget)
 	switch plan := a.planOf(g); {
 	case len(plan.workers) == 0 || len(plan.absent) == 0:
+	case plan.strategy == ShareSpread && plan.isSelective: // See selector.dispatchAnywhere.
 	case plan.strategy == ShareSpread:
 		a.takeOverAnywhere(plan, budget)
 	case a.setAside(g, budget):
-		a.takeOverInOrder(a.planOf(g), budget)
+		a.takeOverInOrder(g, budget)
 	}
 	for _, m := range a.planOf(g).leaving {
 		if !a.holdsSharedMessages(m) {
@@ -143,6 +148,15 @@ func (a *applier) dispatch(g *group, budget *reassignBudget) {
 			a.removeSubscription(edit, m.sub)
 			edit.commit()
 		}
+	}
+	for _, q := range a.planOf(g).refused {
+		if !q.hasQueued() && a.reached >= LevelV070 { // Its messages have expired, or a limit has dropped them.
+			a.endSession(q.sess)
+		}
+	}
+	if plan := a.planOf(g); plan.isSelective && plan.strategy == ShareSpread {
+		newSelector(a, g, budget).dispatchAnywhere()
+		return
 	}
 	a.dispatchPartitions(g, budget)
 	if a.dispatchUnsorted(g, budget) {
@@ -156,8 +170,8 @@ func (a *applier) spreadOver(plan *dispatchPlan, budget *reassignBudget) (reassi
 	for _, m := range plan.workers {
 		room += a.roomOf(m, plan.maxWindow)
 	}
-	return reassignBudget{min(room, budget.messages), budget.bytes}, func(*logpb.Message) groupMember {
-		to, _ := a.leastLoaded(plan.workers, plan.maxWindow)
+	return reassignBudget{min(room, budget.messages), budget.bytes}, func(m *logpb.Message) groupMember {
+		to, _ := a.leastLoaded(plan, plan.maxWindow, headerOfRecord(m))
 		return to
 	}
 }
@@ -191,9 +205,13 @@ func (a *applier) dispatchUnsorted(g *group, budget *reassignBudget) (moved bool
 // that have gone longest without a turn.
 func (a *applier) dispatchPartitions(g *group, budget *reassignBudget) {
 	plan := a.planOf(g)
+	if plan.isSelective {
+		newSelector(a, g, budget).dispatchPartitions()
+		return
+	}
 	var waiting []int
 	for i := range plan.partitions {
-		if len(plan.workers) > 0 && plan.partitions[i].queue.hasQueued() && a.roomOf(plan.ownerOf(i), plan.maxWindow) > 0 && !a.isBlocked(plan, i) {
+		if len(plan.workers) > 0 && plan.partitions[i].queue.hasQueued() && a.roomOf(plan.ownerOf(i), plan.maxWindow) > 0 && !a.isBlocked(plan, i, plan.ownerOf(i)) {
 			waiting = append(waiting, i)
 		}
 	}

@@ -210,11 +210,11 @@ func TestDeletedMessagesAreReported(t *testing.T) {
 	p := newPool(t, ShareSpread, 2, 2, "m1", "m2")
 	p.send(10, 2)
 	p.markSent("m1", p.held("m1")[0].Pos)
-	// The first member takes its unconfirmed message with it, and the last one all the others.
+	// The first member takes its unconfirmed message with it, and the last one leaves all the others set aside.
 	for i, want := range []uint64{1, 9} {
 		p.admin("a", &logpb.Item{Kind: &logpb.Item_SessionEnd{SessionEnd: &logpb.SessionEnd{Client: fmt.Sprint("m", i+1)}}})
 		for _, e := range p.events {
-			if e.Kind == EventShareDropped && e.Client == jobs {
+			if e.Kind == []EventKind{EventShareDropped, EventShareEnded}[i] && e.Client == jobs {
 				want -= e.Number
 			}
 		}

@@ -53,7 +53,7 @@ func isClientsFault(c *logpb.Release) bool {
 
 // failureOf returns the record of the failed attempts of a message that s holds, or nil.
 func (s *sess) failureOf(w postedMessage) *logpb.Failure {
-	if f := s.rec.Failure; f != nil && session.Pos(f.Pos) == w.pos {
+	if f := s.rec.Failure; f != nil && session.Pos(f.Pos) == w.pos && w.msg.Failure.GetCause() == "" {
 		f = proto.CloneOf(f)
 		f.Pos = 0
 		return f
@@ -226,7 +226,7 @@ func (a *applier) mayBePassed(g *group, failed heldMessage, last *logpb.Failure)
 		switch s := m.sess; {
 		case s.rec.LastJob > last.At:
 			return true
-		case !m.hasQueued(), s.isRefusedQueue(), s.holdsFailed() && s.rec.Failure.Unordered:
+		case !m.hasQueued(), s.isRefusedQueue(), s.rec.Deferral != nil, s.holdsFailed() && s.rec.Failure.Unordered:
 		case s.isGroupQueue():
 			isOwn := s.client == ownQueue || strategy == ShareFirst
 			blocksSome, othersWait = blocksSome || isOwn, othersWait || !isOwn
@@ -251,7 +251,7 @@ func (a *applier) queueForFailed(g *group, m *logpb.Message, f *logpb.Failure) g
 		return a.newEmptyPlaceholder(g, &logpb.Failure{Unordered: f.Unordered, RetryAt: a.now + delay})
 	}
 	a.emit(e)
-	return a.groupQueue(g, refusedPrefix)
+	return (&refuser{a: a, text: g.text}).queue()
 }
 
 // setAsideIfRefused queues w, which s held, among the refused messages of g if it has failed too often.
@@ -288,7 +288,7 @@ func (a *applier) requeueRetries(g *group, budget *reassignBudget) {
 // One ShareSettle ends when it has handled this many messages or bytes.
 const MaxSettledMessages, MaxSettledBytes = maxReassignMessages, maxReassignBytes
 
-// applyShareSettle retries or discards failed messages, and returns their number.
+// applyShareSettle retries or discards failed messages, and returns their number. It retries none of a group that has ended.
 func (a *applier) applyShareSettle(c *logpb.ShareSettle) (count int) {
 	budget := reassignBudget{MaxSettledMessages, MaxSettledBytes}
 	isSelected := func(p session.Pos) bool { return c.From <= uint64(p) && uint64(p) <= c.To }
@@ -296,6 +296,14 @@ func (a *applier) applyShareSettle(c *logpb.ShareSettle) (count int) {
 		g := m.sub.filter.group
 		if budget.isSpent() {
 			break
+		}
+		if c.Retry && g.isAbandoned() {
+			continue
+		}
+		// A long queue of newer messages would otherwise be scanned by each command.
+		first, _ := a.readSharedBacklog(m.sub, m.sess.cursorPos(), &reassignBudget{1, math.MaxInt}, anyPos)
+		if a.reached >= LevelV070 && len(first) > 0 && uint64(first[0].pos) > c.To {
+			continue
 		}
 		if f := m.sess.rec.Failure; c.Retry && f != nil && !f.Unordered && a.visible.strategyOf(g) != ShareSpread {
 			if isSelected(a.heldBy(m).lastPos()) { // It keeps its place at the front of its partition.
@@ -328,6 +336,6 @@ func (st *state) failureQueues(name string) (all []groupMember) {
 			}
 		}
 	}
-	slices.SortFunc(all, func(x, y groupMember) int { return cmp.Compare(x.sub.filter.id, y.sub.filter.id) })
+	slices.SortFunc(all, compareRefusedQueues)
 	return all
 }

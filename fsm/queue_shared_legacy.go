@@ -108,7 +108,7 @@ func (a *applier) legacyReassignGroup(g *group, budget *reassignBudget) (done bo
 		return true
 	}
 	from := slices.DeleteFunc(slices.Clone(g.memberList()), func(m groupMember) bool {
-		return m.sub.QoS == 0 || m.sess.owner.Load() != nil
+		return m.sub.QoS == 0 || m.sess.owner.Load() != nil || a.reached >= LevelV070 && m.sess.isRefusedQueue()
 	})
 	if k := g.mainPlaceholder(); k != nil {
 		from = append(slices.DeleteFunc(from, func(m groupMember) bool { return m.sess == k.sess }), *k)

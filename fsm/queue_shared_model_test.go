@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"testing"
@@ -27,6 +26,12 @@ type poolModel struct {
 	senders  map[string]uint64 // the publishers' epochs
 	keys     []string          // of each message, by its number
 	done     map[int]bool
+
+	// denied has the filters that each worker may not read. It is nil if there are no rules.
+	denied map[string][]string
+	topics []string // of each message
+	// passable has the messages that at some time no online worker could read, and aside those that are set aside.
+	passable, aside map[int]bool
 }
 
 var modelWorkers = []string{"m1", "m2", "m3", "m4"}
@@ -40,6 +45,7 @@ func (m *poolModel) publishItem() *logpb.Item {
 	sender := rapid.SampledFrom([]string{"p1", "p2", "p3"}).Draw(m.rt, "sender")
 	topic := fmt.Sprint("job/", rapid.IntRange(0, 5).Draw(m.rt, "topic"))
 	payload := []byte(strconv.Itoa(len(m.keys)))
+	m.topics = append(m.topics, topic)
 	m.keys = append(m.keys, map[ShareStrategy]string{ShareTopic: topic, ShareClient: sender}[m.strategy])
 	return &logpb.Item{Kind: &logpb.Item_Publish{Publish: &logpb.Publish{
 		Client: sender, Epoch: m.senders[sender], Topic: topic, Payload: payload, Qos: 1,
@@ -95,20 +101,25 @@ func (m *poolModel) step() {
 	}
 	publish()
 	w := rapid.SampledFrom(modelWorkers).Draw(m.rt, "worker")
-	switch action := rapid.IntRange(0, 9).Draw(m.rt, "action"); {
+	switch action := rapid.IntRange(0, 10).Draw(m.rt, "action"); {
+	case action == 10 && m.denied != nil:
+		items = append(items, m.drawRules(rapid.SampledFrom(append([]string{"anchor"}, modelWorkers...)).Draw(m.rt, "user")))
 	case !m.online[w] && action < 6:
 		m.online[w] = true
 		expiry := rapid.SampledFrom([]uint32{0, 5, session.Never}).Draw(m.rt, "expiry")
 		m.apply(m.pack("a", append(items, &logpb.Item{Kind: &logpb.Item_Claim{Claim: &logpb.Claim{Client: w, Expiry: expiry, Window: m.window}}})...))
 		m.epochs[w], items = m.store.Session(w).Epoch, nil
-		if action == 5 {
+		m.checkRefused()
+		m.report(&logpb.SessionProgress{Client: w, Reader: m.readerOf(w)})
+		if m.checkRefused(); action == 5 {
 			m.report(&logpb.SessionProgress{Client: w, Suspend: []string{jobs}})
+			m.checkRefused()
 			break
 		}
 		fallthrough
 	case action == 0:
 		items = append(items, &logpb.Item{Kind: &logpb.Item_Subscribe{Subscribe: &logpb.Subscribe{
-			Client: w, Epoch: m.epochs[w], Subscriptions: []*logpb.Subscription{{Filter: jobs, Qos: 1}},
+			Client: w, Epoch: m.epochs[w], Subscriptions: []*logpb.Subscription{{Filter: jobs, Qos: 1}}, Reader: m.readerOf(w),
 		}}})
 	case action == 1:
 		items = append(items, &logpb.Item{Kind: &logpb.Item_Unsubscribe{Unsubscribe: &logpb.Unsubscribe{Client: w, Epoch: m.epochs[w], Filters: []string{jobs}}}})
@@ -129,8 +140,94 @@ func (m *poolModel) step() {
 		items = append(items, m.acknowledge(w))
 	}
 	publish()
-	m.apply(m.pack("a", items...))
+	m.applyAndCheckReaders(items)
+	m.checkRefused()
+	m.checkNobodyIdles()
 	m.check()
+}
+
+// applyAndCheckReaders applies an entry, and requires that it gives no message to a worker that may not read it.
+func (m *poolModel) applyAndCheckReaders(items []*logpb.Item) {
+	m.events = nil
+	m.apply(m.pack("a", items...))
+	if slices.ContainsFunc(items, func(it *logpb.Item) bool { return it.GetAclPut() != nil }) {
+		return // Some messages were given under the earlier rules.
+	}
+	for _, e := range m.events {
+		for _, pick := range e.Picks {
+			if slices.Contains(m.denied[pick.Client], e.Message.Topic) {
+				m.rt.Fatalf("%s was given a message on %s", pick.Client, e.Message.Topic)
+			}
+		}
+	}
+}
+
+func (m *poolModel) readerOf(worker string) *logpb.Reader {
+	if m.denied == nil {
+		return nil
+	}
+	return &logpb.Reader{User: worker}
+}
+
+// drawRules returns a command that denies some topics to a worker.
+func (m *poolModel) drawRules(worker string) *logpb.Item {
+	m.denied[worker] = rapid.SliceOfN(rapid.SampledFrom([]string{"job/0", "job/1", "job/2"}), 0, 4).Draw(m.rt, "denied")
+	return readRules(worker, m.denied[worker]...)
+}
+
+// readers returns the subscribed members that may read a message, and those of them that can be given it now.
+func (m *poolModel) readers(members []ShareMember, n int) (all, online []string) {
+	for _, member := range members {
+		if !member.Leaving && !slices.Contains(m.denied[member.Client], m.topics[n]) {
+			if all = append(all, member.Client); member.Node != "" && !member.Suspended {
+				online = append(online, member.Client)
+			}
+		}
+	}
+	return all, online
+}
+
+// checkRefused requires that a message is set aside only if no member may read it.
+func (m *poolModel) checkRefused() {
+	if m.denied == nil {
+		return
+	}
+	members := m.status().Members
+	for _, q := range m.failed() {
+		if all, _ := m.readers(members, number(q)); len(all) > 0 && !m.aside[number(q)] && CauseOfRefusal(q.Failure) == RefusedDenied {
+			m.rt.Fatalf("message %d was set aside, although %v may read it", number(q), all)
+		}
+		m.aside[number(q)] = true
+	}
+	for n := range m.topics {
+		if _, online := m.readers(members, n); len(online) == 0 {
+			m.passable[n] = true
+		}
+	}
+}
+
+// checkNobodyIdles requires that no message waits while a worker that may read it has nothing to do. With an ordered strategy,
+// it may wait for as long as any worker has something to do.
+func (m *poolModel) checkNobodyIdles() {
+	if m.denied == nil || m.careless || m.changes {
+		return
+	}
+	given, isBusy, members := map[int]bool{}, map[string]bool{}, m.status().Members
+	for _, w := range modelWorkers {
+		for _, q := range m.held(w) {
+			if m.online[w] {
+				given[number(q)], isBusy[w] = true, true
+			}
+		}
+	}
+	for n := range m.topics {
+		_, online := m.readers(members, n)
+		for _, w := range online {
+			if !m.done[n] && !m.aside[n] && !given[n] && !isBusy[w] && (m.strategy == ShareSpread || len(isBusy) == 0) {
+				m.rt.Fatalf("message %d waits, although %s is idle", n, w)
+			}
+		}
+	}
 }
 
 // check requires that a worker holds a message only if all earlier ones of its key are done, or precede it in that
@@ -146,6 +243,9 @@ func (m *poolModel) check() {
 		}
 		for i, q := range list {
 			for earlier := range number(q) {
+				if m.aside[earlier] || m.passable[earlier] && m.topics[earlier] != m.topics[number(q)] {
+					continue
+				}
 				precedes := slices.ContainsFunc(list[:i], func(o Queued) bool { return number(o) == earlier })
 				if m.keys[earlier] == m.keys[number(q)] && !m.done[earlier] && !precedes {
 					m.rt.Fatalf("%s has message %d, but %d of the same key is not done", w, number(q), earlier)
@@ -158,8 +258,19 @@ func (m *poolModel) check() {
 // drain connects all workers, and requires that they finish every message without further entries from the leader.
 func (m *poolModel) drain() {
 	m.goes(modelWorkers...)
+	ends := rapid.Bool().Draw(m.rt, "ends")
+	for _, w := range append(slices.Clone(modelWorkers), "anchor") {
+		if ends {
+			m.endSession(w)
+		}
+	}
 	m.join(append(slices.Clone(modelWorkers), "anchor")...)
-	for m.careless && m.settle(0, math.MaxInt64, true) > 0 { // as an operator would
+	if ends || m.careless || m.denied != nil {
+		m.retryAll() // as an operator would
+	}
+	if ends && m.denied == nil {
+		m.online = map[string]bool{"m1": true, "m2": true, "m3": true, "m4": true}
+		m.check()
 	}
 	for _, payloads := range m.finishAll(append(slices.Clone(modelWorkers), "anchor")...) {
 		for _, p := range payloads {
@@ -171,7 +282,8 @@ func (m *poolModel) drain() {
 	}
 }
 
-// Under every strategy each message is done once and keys stay in order, and a node that is restarted on the way,
+// Under every strategy each message is done once and keys stay in order, also if the ACL rules differ and change, or the group
+// ends. And a node that is restarted on the way,
 // and groups the entries differently, has the same state.
 func TestShareGroupFollowsAModel(t *testing.T) {
 	seed.Check(t, func(rt *rapid.T) {
@@ -181,6 +293,13 @@ func TestShareGroupFollowsAModel(t *testing.T) {
 		}
 		// The anchor is offline until the end, and keeps the group from ending.
 		m.pool = newPool(t, m.strategy, 1, rapid.SampledFrom([]uint32{1, 3, 20}).Draw(rt, "window"), "anchor")
+		if rapid.IntRange(0, 2).Draw(rt, "rules") > 0 {
+			m.denied, m.passable, m.aside = map[string][]string{}, map[int]bool{}, map[int]bool{}
+			for _, w := range append([]string{"anchor"}, modelWorkers...) {
+				m.admin("a", m.drawRules(w))
+			}
+			m.report(&logpb.SessionProgress{Client: "anchor", Reader: m.readerOf("anchor")})
+		}
 		m.goes("anchor")
 		for _, sender := range []string{"p1", "p2", "p3"} {
 			_, m.senders[sender] = m.connect("a", &logpb.Claim{Client: sender})

@@ -16,13 +16,15 @@ import (
 //
 //	$share/NAME/FILTER              the group's main queue
 //	STRATEGY/N/$share/NAME/FILTER   partition N of a group whose strategy keeps messages in order
-//	refused/$share/NAME/FILTER      the messages that have failed too often
+//	deferred/N/ and one of those    messages that wait for a member that may take them
+//	refused/$share/NAME/FILTER      the messages that are set aside
+//	refused/N/$share/NAME/FILTER    more of those, which were another queue when the group ended
 //	a filter ID                     what a member had not acknowledged when it went, or one message that has failed
 
 // isPlaceholder reports whether s is not a client's session, but holds messages for a share group.
 func (s *sess) isPlaceholder() bool { return s.client != "" && s.client[0] == 0 }
 
-// isGroupQueue reports whether s is the main queue, a partition or the refused queue of a share group.
+// isGroupQueue reports whether s is the main queue, a partition, or a queue of deferred or refused messages of a share group.
 func (s *sess) isGroupQueue() bool { return s.isPlaceholder() && strings.Contains(s.client, "$share/") }
 
 // mainPlaceholder returns the main queue of g, or nil.
@@ -40,9 +42,11 @@ func (g *group) mainPlaceholder() *groupMember {
 // own, and the placeholder sessions of its share groups that have no member online. It does not block.
 func (s *Store) WaitsWith(client string) []string { return s.visible.Load().queueSessions(client) }
 
-// queueSessions implements Store.WaitsWith: it returns client and the placeholders of its offline share groups.
+// queueSessions implements Store.WaitsWith: it returns client and the placeholders of its offline share groups, except
+// those with refused messages, which wait for an operator.
 func (t *visibleState) queueSessions(client string) []string {
-	return t.withPlaceholders(client, func(g *group) bool { return len(g.availableMembers()) == 0 })
+	all := t.withPlaceholders(client, func(g *group) bool { return len(g.availableMembers()) == 0 })
+	return slices.DeleteFunc(all, func(id string) bool { return id != client && strings.HasPrefix(id, "\x00"+refusedPrefix) })
 }
 
 // withPlaceholders returns client and the placeholders of those of its share groups that accept returns true for.

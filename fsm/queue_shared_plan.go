@@ -1,11 +1,13 @@
 package fsm
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
@@ -32,6 +34,12 @@ type dispatchPlan struct {
 	hasQoS0    bool // an online member subscribes at QoS 0
 	maxWindow  int  // limits what a member gets from the backlog
 
+	policy  *auth.Policy  // decides which messages a member may take
+	members []groupMember // for which messages are queued, online or not
+	digests []uint64      // of their access, sorted; only if isSelective
+	// isSelective is set if there are workers, and one of them may not take every message, or messages are deferred.
+	isSelective bool
+
 	workers []groupMember // online members for which messages are queued
 	leaving []groupMember
 	// absent are the offline members and ended subscriptions whose messages go to the workers now. awaited are the
@@ -42,18 +50,35 @@ type dispatchPlan struct {
 	main groupMember // the main queue; its sess is nil if it does not exist
 	// unsorted are the partitions of an earlier strategy, followed by the main queue, whose messages are newer.
 	unsorted []groupMember
+	deferred []groupMember // only with ShareSpread
+	refused  []groupMember
 
 	// The rest is only for strategies that keep the order.
 	partitions []sharePartition
-	// blocked marks the partitions of which another member than the owner holds messages. It is nil until
-	// applier.isBlocked has computed it.
-	blocked *partitionSet
+	holders    *partitionHolders // nil until applier.isBlocked has computed it
 }
 
-type partitionSet [sharePartitions]bool
+// partitionHolders says for each partition who holds unfinished messages of it.
+type partitionHolders struct {
+	first   [sharePartitions]*sess
+	several [sharePartitions]bool
+}
 
-// sharePartition is the queue and the owner of a partition. The sess of either is nil until it is needed.
-type sharePartition struct{ queue, owner groupMember }
+func (h *partitionHolders) add(partition int32, s *sess) {
+	h.first[partition] = cmp.Or(h.first[partition], s)
+	h.several[partition] = h.several[partition] || h.first[partition] != s
+}
+
+// hasOtherThan reports whether another session than s holds messages of a partition.
+func (h *partitionHolders) hasOtherThan(s *sess, partition int32) bool {
+	return h.several[partition] || h.first[partition] != nil && h.first[partition] != s
+}
+
+// sharePartition has the queues and the owner of a partition. The sess of queue and owner is nil until it is needed.
+type sharePartition struct {
+	queue, owner groupMember
+	deferred     []groupMember // in the order of their creation
+}
 
 // partitionPrefix returns the part of the ID of a partition's placeholder that precedes the text of its group.
 func partitionPrefix(s ShareStrategy, partition int) string {
@@ -67,15 +92,16 @@ func (m groupMember) hasQueued() bool { return m.sess != nil && m.sess.hasBacklo
 
 // planOf returns the current plan of g.
 func (a *applier) planOf(g *group) *dispatchPlan {
-	if p := g.plan; p != nil && (p.expires == 0 || a.now < p.expires) {
+	if p := g.plan; p != nil && p.policy == a.objects.policy && (p.expires == 0 || a.now < p.expires) {
 		return p
 	}
-	p := &dispatchPlan{strategy: a.visible.strategyOf(g), level: a.reached, maxWindow: math.MaxInt}
+	p := &dispatchPlan{strategy: a.visible.strategyOf(g), level: a.reached, maxWindow: math.MaxInt, policy: a.objects.policy}
 	p.partitions = make([]sharePartition, p.strategy.partitionCount())
 	firstOnline, someOffline := int64(math.MaxInt64), false
 	for _, m := range g.memberList() {
 		switch {
 		case m.sess.isRefusedQueue():
+			p.refused = append(p.refused, m)
 			continue
 		case m.sess.holdsFailed():
 			p.addRetry(m, a.now)
@@ -96,11 +122,25 @@ func (a *applier) planOf(g *group) *dispatchPlan {
 	if p.main.sess != nil {
 		p.unsorted = append(p.unsorted, p.main)
 	}
+	p.checkAccess()
 	if someOffline && len(p.workers) > 0 && p.expireAt(firstOnline+restartPeriod, a.now) {
 		p.maxWindow = restartWindow
 	}
 	g.plan = p
 	return p
+}
+
+// checkAccess completes the plan for the access of its workers. If the ACL rules deny the subscription to all of them, the
+// group waits as if they were offline, so that a mistaken rule or a disabled user sets nothing aside.
+func (p *dispatchPlan) checkAccess() {
+	if !slices.ContainsFunc(p.workers, func(m groupMember) bool { return !m.accessUnder(p.policy).isBarred }) {
+		p.workers, p.isSelective = nil, false
+		return
+	}
+	p.isSelective = p.isSelective || slices.ContainsFunc(p.workers, func(m groupMember) bool { return m.accessUnder(p.policy).digest != 0 })
+	if p.isSelective {
+		p.digests = p.digestsOf(p.members)
+	}
 }
 
 // expireAt makes the plan expire at a cluster time, and reports whether that is later than now.
@@ -113,11 +153,21 @@ func (p *dispatchPlan) expireAt(at, now int64) bool {
 
 // addQueue adds a queue of the group to the plan. prefix is from partitionPrefix, or empty for the main queue.
 func (p *dispatchPlan) addQueue(q groupMember, prefix string) {
+	prefix, isDeferred := strings.CutPrefix(prefix, deferredPrefix)
+	if isDeferred {
+		_, prefix, _ = strings.Cut(prefix, "/")
+		p.isSelective = true
+	}
 	strategy, number, _ := strings.Cut(strings.TrimSuffix(prefix, "/"), "/")
-	switch n, err := strconv.ParseUint(number, 10, 8); {
-	case prefix == "":
+	n, err := strconv.ParseUint(number, 10, 8)
+	switch isPartition := err == nil && ShareStrategy(strategy) == p.strategy && int(n) < len(p.partitions); {
+	case isDeferred && isPartition:
+		p.partitions[n].deferred = append(p.partitions[n].deferred, q)
+	case isDeferred && prefix == "" && p.strategy == ShareSpread:
+		p.deferred = append(p.deferred, q)
+	case prefix == "" && !isDeferred:
 		p.main = q
-	case err == nil && ShareStrategy(strategy) == p.strategy && int(n) < len(p.partitions):
+	case isPartition:
 		p.partitions[n].queue = q
 	default:
 		p.unsorted = append(p.unsorted, q)
@@ -134,8 +184,8 @@ func (a *applier) addToPlan(p *dispatchPlan, m groupMember) {
 	if m.sub.leaving {
 		p.leaving = append(p.leaving, m)
 	}
-	if p.subscriber == nil && m.isSubscribed() {
-		p.subscriber = m.sub
+	if m.isSubscribed() {
+		p.subscriber, p.members = cmp.Or(p.subscriber, m.sub), append(p.members, m)
 	}
 	switch {
 	case online && m.takesMessages():
@@ -173,42 +223,36 @@ func (p *dispatchPlan) ownerOf(partition int) groupMember {
 	return at.owner
 }
 
-// isBlocked reports whether a partition must wait, because another member than its owner has not finished the
-// earlier messages of it. The plan must have a worker.
-func (a *applier) isBlocked(p *dispatchPlan, partition int) bool {
+// isBlocked reports whether a partition must wait, because another member than the worker to has not finished the
+// earlier messages of it. Messages that no worker may take hold up no others.
+func (a *applier) isBlocked(p *dispatchPlan, partition int, to groupMember) bool {
 	if planted == neverBlocked {
 		return false
 	}
-	if p.blocked == nil {
-		p.blocked = a.heldByOthers(p)
+	if p.holders == nil {
+		p.holders = a.activeHolders(p)
 		for _, m := range p.absent {
-			a.markPartitions(p.blocked, p, m, m.sess.canReassign())
+			canReassign := m.sess.canReassign()
+			for _, held := range a.heldBy(m).list {
+				if _, found := p.takerOf(int(held.partition), held.header); found && canReassign(held.pos) {
+					p.holders.add(held.partition, m.sess)
+				}
+			}
 		}
 	}
-	return p.blocked[partition]
+	return p.holders.hasOtherThan(to.sess, int32(partition))
 }
 
-// heldByOthers returns the partitions of which another member than the owner holds messages that it may still finish.
-func (a *applier) heldByOthers(p *dispatchPlan) *partitionSet {
-	held := new(partitionSet)
-	for _, m := range slices.Concat(p.workers, p.leaving) {
-		if m.isOnline() {
-			a.markPartitions(held, p, m, anyPos)
+// activeHolders returns the members that hold messages which they may still finish.
+func (a *applier) activeHolders(p *dispatchPlan) *partitionHolders {
+	holders := new(partitionHolders)
+	online := slices.DeleteFunc(slices.Concat(p.workers, p.leaving), func(m groupMember) bool { return !m.isOnline() })
+	for _, m := range append(online, p.awaited...) {
+		for _, held := range a.heldBy(m).list {
+			holders.add(held.partition, m.sess)
 		}
 	}
-	for _, m := range p.awaited {
-		a.markPartitions(held, p, m, anyPos)
-	}
-	return held
-}
-
-// markPartitions adds to set the partitions that m does not own, and of which it holds a message that counts.
-func (a *applier) markPartitions(set *partitionSet, p *dispatchPlan, m groupMember, counts func(session.Pos) bool) {
-	for _, held := range a.heldBy(m).list {
-		if p.ownerOf(int(held.partition)).sess != m.sess && counts(held.pos) {
-			set[held.partition] = true
-		}
-	}
+	return holders
 }
 
 // roomOf returns how many more messages a worker can take, if it holds no more than maxWindow.
@@ -220,17 +264,18 @@ func (a *applier) roomOf(m groupMember, maxWindow int) int {
 	return max(min(m.sess.capacity(), maxWindow)-a.loadOf(m.sess), 0)
 }
 
-// leastLoaded returns the worker with the fewest unacknowledged messages among those that have room. Of several,
-// it returns the one that has gone longest without a message, so that idle workers take turns.
-func (a *applier) leastLoaded(workers []groupMember, maxWindow int) (best groupMember, found bool) {
+// leastLoaded returns the worker with the fewest unacknowledged messages among those that have room and may take a
+// message. Of several, it returns the one that has gone longest without a message, so that idle workers take turns.
+func (a *applier) leastLoaded(plan *dispatchPlan, maxWindow int, job jobHeader) (best groupMember, found bool) {
 	var bestLoad int
 	var bestLast session.Pos
-	for _, m := range workers {
+	for _, m := range plan.workers {
 		load := a.loadOf(m.sess)
 		if load >= min(m.sess.capacity(), maxWindow) || found && load > bestLoad {
 			continue
 		}
-		if last := max(a.heldBy(m).lastPos(), m.sess.cursorPos()); !found || load < bestLoad || last < bestLast {
+		last := max(a.heldBy(m).lastPos(), m.sess.cursorPos())
+		if (!found || load < bestLoad || last < bestLast) && (!plan.isSelective || m.mayTake(plan.policy, job)) {
 			best, bestLoad, bestLast, found = m, load, last, true
 		}
 	}

@@ -17,6 +17,14 @@ func (a *applier) redistributeShared(s *sess, subs []*sub, ended bool) {
 		}
 		switch {
 		case g == nil:
+		case ended && a.reached >= LevelV070 && n.isShared() && g.isAbandoned():
+			if s.isPlaceholder() {
+				break // Its messages have been moved or discarded.
+			}
+			if !a.hasWindow(n) || a.holdsReassignable(groupMember{s, n}) {
+				a.moveToPlaceholder(s, n)
+			}
+			(&refuser{a: a, text: g.text}).refuseBacklog(g)
 		case ended && g.isAbandoned():
 			// The last member has left, so end the placeholders and drop their messages.
 			for l := g.memberList(); len(l) > 0; l = g.memberList() {
@@ -106,6 +114,9 @@ func (a *applier) reassignScheduled() {
 		min(maxReassignMessages+a.deferred.messages, maxBulkMessages), min(maxReassignBytes+a.deferred.bytes, maxBulkBytes),
 	}
 	a.deferred = reassignBudget{}
+	if a.reached >= LevelV070 {
+		a.waitingGroups.scheduleIfOutdated(a.objects.policy, a.pendingGroups)
+	}
 	if len(a.pendingGroups) == 0 || a.level < levelHandover {
 		return
 	}

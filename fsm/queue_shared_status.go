@@ -22,9 +22,12 @@ type ShareGroup struct {
 	// be a message that a member holds.
 	Oldest int64
 	Full   bool // one of its queues is at a limit
+	// Deferred counts the waiting messages that some members may not take.
+	Deferred uint64
 	// Retrying counts the waiting messages that have failed, and get another attempt later. Refused counts those that
-	// have failed too often, and are not part of the backlog.
+	// are set aside, and are not part of the backlog.
 	Retrying, Refused, RefusedBytes uint64
+	Cause                           RefusalCause // of the message that was set aside first
 }
 
 // ShareMember is a member of a ShareGroup.
@@ -53,10 +56,18 @@ func (s *Store) ShareFilters() []string {
 	return all
 }
 
-// ShareFiltersWithRefused returns those of the ShareFilters that have a queue of refused messages.
-func (s *Store) ShareFiltersWithRefused() []string {
-	v := s.visible.Load()
-	return slices.DeleteFunc(s.ShareFilters(), func(text string) bool { return v.session("\x00"+refusedPrefix+text) == nil })
+// ShareFiltersWithRefused returns those of the ShareFilters that have refused messages, each with whether it has ended.
+func (s *Store) ShareFiltersWithRefused() map[string]bool {
+	s.mu.Lock()
+	groups := slices.Collect(maps.Values(s.state.groups))
+	s.mu.Unlock()
+	all := map[string]bool{}
+	for _, g := range groups {
+		if slices.ContainsFunc(g.memberList(), func(m groupMember) bool { return m.sess.isRefusedQueue() }) {
+			all[g.text] = g.hasEnded()
+		}
+	}
+	return all
 }
 
 // ShareGroup describes the share group with a filter from ShareFilters, or returns nil if there is none. It takes
@@ -92,8 +103,13 @@ func (s *Store) shareMembers(filter string) (out *ShareGroup, queues []shareQueu
 		owner, _ := partitionOwner(out.Strategy, g.memberList(), i, s.state.reached)
 		owned[owner.sess]++
 	}
-	for _, m := range g.memberList() {
+	for _, m := range g.refusedQueues() {
 		if m.hasQueued() {
+			queues = append(queues, shareQueue{groupMember: m, from: max(m.sess.cursorPos(), m.sub.since)})
+		}
+	}
+	for _, m := range g.memberList() {
+		if m.hasQueued() && !m.sess.isRefusedQueue() {
 			queues = append(queues, shareQueue{m, max(m.sess.cursorPos(), m.sub.since), len(out.Members)})
 		}
 		if m.hasQueued() && m.sess.holdsFailed() && !m.sess.isRefusedQueue() {
@@ -135,11 +151,13 @@ func (v *view) measureShareGroup(g *ShareGroup, queues []shareQueue) (err error)
 			return err
 		}
 		if q.sess.isRefusedQueue() {
-			g.RefusedBytes = b.Bytes
-			if g.Refused, err = v.countRefused(q, b.Messages); err != nil {
+			if err := v.measureRefused(g, q, b); err != nil {
 				return err
 			}
 			continue
+		}
+		if strings.HasPrefix(q.sess.client, "\x00"+deferredPrefix) {
+			g.Deferred += b.Messages
 		}
 		if q.sess.isPlaceholder() {
 			g.Waiting, g.WaitingBytes = g.Waiting+b.Messages, g.WaitingBytes+b.Bytes
@@ -162,18 +180,27 @@ func (v *view) measureShareGroup(g *ShareGroup, queues []shareQueue) (err error)
 // earlierStamp returns the earlier of two cluster times, of which 0 means none.
 func earlierStamp(a, b int64) int64 { return min(cmp.Or(a, b), cmp.Or(b, a)) }
 
-// countRefused returns the length of a queue of refused messages. estimate includes those that an operator has removed
-// from its middle, and is returned for a long queue.
-func (v *view) countRefused(q shareQueue, estimate uint64) (count uint64, err error) {
+// measureRefused adds a queue of refused messages to g. estimate includes those that an operator has removed from its
+// middle, and is used if there are many.
+func (v *view) measureRefused(g *ShareGroup, q shareQueue, estimate Backlog) error {
 	const maxCounted = 10_000
-	if estimate > maxCounted {
-		return estimate, nil
+	if g.Cause == "" {
+		first, err := v.Queue(nil, q.sess.client, 0, 1)
+		if err != nil {
+			return err
+		}
+		if len(first) > 0 {
+			g.Cause = CauseOfRefusal(first[0].Failure)
+		}
 	}
-	err = eachPosting(v.snap, q.sub.filter.id, q.from, func(session.Pos, []byte) (bool, error) {
-		count++
+	if g.RefusedBytes += estimate.Bytes; g.Refused+estimate.Messages > maxCounted {
+		g.Refused += estimate.Messages
+		return nil
+	}
+	return eachPosting(v.snap, q.sub.filter.id, q.from, func(session.Pos, []byte) (bool, error) {
+		g.Refused++
 		return true, nil
 	})
-	return count, err
 }
 
 // FailureQueues returns the sessions that hold the failed messages of the share groups with a name, for View.Queue. Each
@@ -203,17 +230,19 @@ func (s *Store) ShareFilterOf(id string) string {
 }
 
 // reportDropped emits an EventShareDropped for the messages that are lost with m, which has just left its group.
-// Those are its QoS 2 messages that the client has not confirmed, and all that wait if the group has ended.
+// Those are its QoS 2 messages that the client has not confirmed [MQTT-4.8.2-5], and below LevelV070 all that wait if the
+// group has ended.
 func (a *applier) reportDropped(m groupMember) {
 	g, count := m.sub.filter.group, uint64(0)
+	dropsBacklog := a.reached < LevelV070 && g.isAbandoned()
 	switch {
-	case !m.hasQueued(), m.sess.isPlaceholder() && !g.isAbandoned():
+	case !m.hasQueued(), m.sess.isPlaceholder() && !dropsBacklog:
 	case m.sess.isGroupQueue():
 		count = a.countQueued(m)
 	default:
 		canReassign := m.sess.canReassign()
 		// A clean session expects to lose what it holds, as with its other subscriptions.
-		losesAll := m.sess.isPlaceholder() || m.sess.rec.Expiry > 0 && g.isAbandoned()
+		losesAll := m.sess.isPlaceholder() || m.sess.rec.Expiry > 0 && dropsBacklog
 		for _, held := range a.heldBy(m).list {
 			if session.OutState(m.sess.outbound[held.pos].GetState()) == session.OutSent || losesAll && canReassign(held.pos) {
 				count++

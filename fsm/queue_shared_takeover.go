@@ -90,15 +90,22 @@ func (a *applier) spareSharedMessages(s *sess, upTo session.Pos) {
 	}
 }
 
-// takeOverInOrder gives the messages that gone members have left on placeholders to the owners of their partitions.
-func (a *applier) takeOverInOrder(plan *dispatchPlan, budget *reassignBudget) {
-	// Two placeholders have the same partition if a member got the first messages from one, or returned the last ones to
-	// it, and then went. So the one that was filled later has the older messages. If those have kept their positions,
-	// Horizon says when that was.
+// sortOldestFirst sorts the placeholders with what members have left or returned.
+//
+// Two of them have the same partition if a member got the first messages from one, or returned the last ones to it, and then
+// went. So the one that was filled later has the older messages. If those have kept their positions, Horizon says when that was.
+func sortOldestFirst(a *applier, placeholders []groupMember) {
 	filledAt := func(m groupMember) uint64 { return max(uint64(a.heldBy(m).lastPos()), m.sess.rec.Horizon) }
+	slices.SortStableFunc(placeholders, func(x, y groupMember) int { return cmp.Compare(filledAt(y), filledAt(x)) })
+}
+
+// takeOverInOrder gives the messages that gone members have left on placeholders to the workers of their partitions. One that
+// only an offline member may take stays where it is.
+func (a *applier) takeOverInOrder(g *group, budget *reassignBudget) {
+	plan, refuser := a.planOf(g), refuser{a: a, text: g.text}
 	from := slices.DeleteFunc(slices.Clone(plan.absent), func(m groupMember) bool { return !m.sess.isPlaceholder() })
-	slices.SortStableFunc(from, func(x, y groupMember) int { return cmp.Compare(filledAt(y), filledAt(x)) })
-	waiting := a.heldByOthers(plan)
+	sortOldestFirst(a, from)
+	holders := a.activeHolders(plan)
 	for _, m := range from {
 		if budget.isSpent() {
 			return
@@ -106,18 +113,29 @@ func (a *applier) takeOverInOrder(plan *dispatchPlan, budget *reassignBudget) {
 		canReassign, ready, given := m.sess.canReassign(), map[session.Pos]bool{}, map[*sess]int{}
 		keepsSome := false
 		for _, held := range a.heldBy(m).list {
-			switch to := plan.ownerOf(int(held.partition)); {
+			switch to, found := plan.takerOf(int(held.partition), held.header); {
 			case !canReassign(held.pos):
-			case waiting[held.partition] || given[to.sess] >= a.roomOf(to, plan.maxWindow):
-				waiting[held.partition], keepsSome = true, true
+			case !found:
+				if _, isAwaited := plan.awaitedFor(held.header); isAwaited {
+					keepsSome = true
+				} else {
+					ready[held.pos] = true
+				}
+			case holders.hasOtherThan(to.sess, held.partition) || given[to.sess] >= a.roomOf(to, plan.maxWindow):
+				holders.add(held.partition, m.sess)
+				keepsSome = true
 			default:
+				holders.add(held.partition, to.sess)
 				ready[held.pos] = true
 				given[to.sess]++
 			}
 		}
 		if len(ready) > 0 || !keepsSome {
 			a.reassignFrom(m, func(p session.Pos) bool { return ready[p] }, budget, func(msg *logpb.Message) groupMember {
-				return plan.ownerOf(plan.strategy.partitionOf(msg.Topic, msg.Publisher))
+				if to, found := plan.takerOf(plan.strategy.partitionOf(msg.Topic, msg.Publisher), headerOfRecord(msg)); found {
+					return to
+				}
+				return refuser.refuseUnreadable(plan, msg)
 			})
 		}
 	}

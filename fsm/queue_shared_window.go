@@ -36,10 +36,11 @@ type heldMessages struct {
 type heldMessage struct {
 	pos             session.Pos
 	size, partition int32
+	header          jobHeader
 }
 
 func (h *heldMessages) add(p session.Pos, m *session.Message) {
-	h.list = append(h.list, heldMessage{p, int32(m.Size()), int32(h.strategy.partitionOf(m.Topic, m.Publisher))})
+	h.list = append(h.list, heldMessage{p, int32(m.Size()), int32(h.strategy.partitionOf(m.Topic, m.Publisher)), headerOf(m)})
 	h.bytes += m.Size()
 }
 
@@ -105,8 +106,12 @@ func (a *applier) loadOf(s *sess) int {
 
 // addHeld records that a member is given the message at p. The caller queues it afterwards.
 func (a *applier) addHeld(to groupMember, p session.Pos, m *session.Message) {
-	a.heldBy(to).add(p, m)
+	h := a.heldBy(to)
+	h.add(p, m)
 	to.sess.load++
+	if plan := to.sub.filter.group.plan; plan != nil && plan.holders != nil {
+		plan.holders.add(h.list[len(h.list)-1].partition, to.sess)
+	}
 }
 
 func anyPos(session.Pos) bool { return true }
@@ -126,8 +131,11 @@ func (a *applier) holdsSharedMessages(m groupMember) bool {
 func (a *applier) applyMemberProgress(s *sess, p *logpb.SessionProgress) {
 	for _, filter := range p.Suspend {
 		if n := s.findSub(filter); n != nil && n.isShared() && !n.suspended && a.hasShareWindows() {
-			a.suspendMember(s, n)
+			a.detachHeld(s, n, true)
 		}
+	}
+	if p.Reader != nil && a.reached >= LevelV070 {
+		resumeMember(a, s, p.Reader)
 	}
 	if a.reached >= levelV050 && p.Window != 0 && (p.Prefetch != s.rec.Prefetch || p.LastJob > s.rec.LastJob) {
 		s.rec.Prefetch, s.rec.LastJob = p.Prefetch, max(s.rec.LastJob, p.LastJob)
@@ -148,16 +156,17 @@ func (a *applier) applyMemberProgress(s *sess, p *logpb.SessionProgress) {
 		s.isLoadKnown = false
 		g := n.filter.group
 		if g.plan != nil {
-			g.plan.blocked = nil
+			g.plan.holders = nil
 		}
 		a.scheduleReassign(g)
 	}
 }
 
-// suspendMember stops the messages of a shared subscription, and returns those that it holds to its group.
-func (a *applier) suspendMember(s *sess, old *sub) {
+// detachHeld returns the messages that a shared subscription holds to its group. If suspended, it gets no further ones.
+func (a *applier) detachHeld(s *sess, old *sub, suspended bool) {
 	a.receipts.receiptsOnUnsubscribe(s, old)
-	n := &sub{Subscription: old.Subscription, filter: a.getOrCreateFilter(old.Filter), since: session.Pos(a.precedingPos()), suspended: true}
+	n := &sub{Subscription: old.Subscription, filter: a.getOrCreateFilter(old.Filter), since: session.Pos(a.precedingPos())}
+	n.suspended, n.reader = suspended, old.reader
 	old.filter.remove(s)
 	a.touched = append(a.touched, old.filter)
 	a.attachSub(s, n)
@@ -165,7 +174,17 @@ func (a *applier) suspendMember(s *sess, old *sub) {
 	a.redistributeShared(s, []*sub{old}, true)
 }
 
-// resumeSuspended undoes suspendMember for a new connection, which checks the ACL rules again.
+// leaveBeforeDowngrade returns the messages of the shared subscriptions that s is about to repeat at QoS 0. Such a
+// subscription has no queue, so they would be deleted.
+func leaveBeforeDowngrade(a *applier, s *sess, subs []*logpb.Subscription) {
+	for _, want := range subs {
+		if old := s.findSub(want.Filter); want.Qos == 0 && old != nil && a.holdsSharedMessages(groupMember{s, old}) {
+			a.detachHeld(s, old, old.suspended)
+		}
+	}
+}
+
+// resumeSuspended ends the suspensions of s for a new connection, which checks the ACL rules again.
 func (a *applier) resumeSuspended(s *sess) {
 	for _, old := range s.sharedSubs() {
 		if old.suspended {

@@ -114,6 +114,7 @@ func (a *applier) newClaimResult(s *sess, present bool) *Claimed {
 		Present:    present,
 		Epoch:      session.Pos(s.rec.Epoch),
 		Logged:     s.rec.Expiry > 0 || s.subSet().count > 0,
+		IsMember:   len(s.sharedSubs()) > 0,
 		Cursor:     s.cursorPos(),
 		Horizon:    session.Pos(s.rec.Horizon),
 		Left:       s.rec.Left,

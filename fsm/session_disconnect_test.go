@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"math"
 	"slices"
 	"testing"
 	"time"
@@ -43,6 +44,7 @@ func TestEndedSessionsLeaveNoRangeDeletion(t *testing.T) {
 	r.connect("a", &logpb.Claim{Client: "replaced", CleanStart: true})
 	r.down("b")
 	r.elapse(time.Minute)
+	r.admin("a", &logpb.Item{Kind: &logpb.Item_ShareSettle{ShareSettle: &logpb.ShareSettle{Name: "g", To: math.MaxInt64}}}) // The ended group has kept its jobs.
 	equal(t, "records after", kinds(), nil)
 	if n := rangeDeletions(t, r.store); n != 0 {
 		t.Errorf("%d range deletions", n)

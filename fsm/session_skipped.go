@@ -62,7 +62,7 @@ func (a *applier) detachSkipped(s *sess, rec *logpb.Out) bool {
 }
 
 // returnSkipped gives the skipped QoS 1 messages of s back to their share groups, because its connection has ended. If
-// failed, that counts as an attempt. A message whose group has ended stays with s.
+// failed, that counts as an attempt. A message whose group has ended is set aside, or below LevelV070 stays with s.
 func (a *applier) returnSkipped(s *sess, failed bool) {
 	if s.skipped == 0 {
 		return
@@ -72,11 +72,16 @@ func (a *applier) returnSkipped(s *sess, failed bool) {
 	for _, p := range slices.Sorted(maps.Keys(s.outbound)) {
 		o := s.outbound[p]
 		g := a.groups[o.Share]
-		if g == nil || !o.Qos1 || !isSkipped(o) {
+		if o.Share == "" || g == nil && a.reached < LevelV070 || !o.Qos1 || !isSkipped(o) {
 			continue
 		}
 		a.deleteOutState(s, p)
 		w := postedMessage{pos: p, msg: o.Message}
+		if g == nil || g.isAbandoned() {
+			a.reassignMessage(w, s, (&refuser{a: a, text: o.Share}).refuse(w.msg, RefusedEnded), &moves)
+			a.emit(Event{Kind: EventShareEnded, Client: o.Share, Number: 1})
+			continue
+		}
 		if failed {
 			w.msg.Failure = a.nextFailure(s, w.msg.Failure, s.rec.LastJob > o.Pos)
 			if a.setAsideIfRefused(g, w, s, &moves) {

@@ -68,6 +68,8 @@ type sub struct {
 	// suspended marks a shared subscription that the ACL rules deny to the current connection. It gets no messages,
 	// but keeps its group and the backlog in existence.
 	suspended bool
+	// reader decides which messages a shared subscription gets. It is nil if that is all of them.
+	reader *memberReader
 	// playback is the cursor of a subscription to $history, nil for others. It is never changed in place.
 	playback *logpb.Playback
 }
@@ -80,6 +82,7 @@ type filter struct {
 	group *group // nil unless it belongs to a shared subscription
 	subs  map[*sess]*sub
 	held  *heldMessages // for a shared subscription; nil until applier.heldBy has read it
+	front *queueFront   // for a queue of a share group; may be nil
 	// These count the subscriptions for which messages are queued: those of QoS 1 or 2, and those of QoS 0.
 	reliableSubs int
 	qos0Subs     int
@@ -141,6 +144,8 @@ type group struct {
 	text  string // $share/name/filter
 	inner string
 	plan  *dispatchPlan // nil until applier.planOf has computed it
+	// isMatched is set while it is in the trie of shared subscriptions, which is until it has ended.
+	isMatched bool
 	// members is sorted by filter ID and never changed in place.
 	members atomic.Pointer[[]groupMember]
 }
@@ -184,8 +189,9 @@ func (g *group) remove(s *sess) {
 func (st *state) indexSub(s *sess, n *sub) {
 	n.filter.add(s, n)
 	if g := n.filter.group; g != nil {
-		if len(g.memberList()) == 0 {
-			st.groups[g.text] = g
+		st.groups[g.text] = g
+		if !g.isMatched && !s.isRefusedQueue() {
+			g.isMatched = true
 			at, _ := st.visible.shared.Load().Get(g.inner)
 			st.visible.shared.Set(g.inner, append(slices.Clone(at), g))
 		}
@@ -205,6 +211,9 @@ func (st *state) unindexSub(s *sess, n *sub) {
 		g.remove(s)
 		if len(g.memberList()) == 0 {
 			delete(st.groups, g.text)
+		}
+		if g.isMatched && g.hasEnded() {
+			g.isMatched = false
 			st.unindexGroup(g)
 		}
 		return

@@ -4,7 +4,15 @@ import "github.com/mqcluster/mqcluster/fsm/logpb"
 
 func (a *applier) applySubscribe(c *logpb.Subscribe, r *Result) {
 	if s := a.sessionAtEpoch(c.Client, c.Epoch, r); s != nil {
+		if a.reached >= LevelV070 {
+			leaveBeforeDowngrade(a, s, c.Subscriptions)
+		}
 		a.addSubscriptions(s, c.Subscriptions, r)
+		if c.Reader != nil && a.reached >= LevelV070 {
+			for _, want := range c.Subscriptions {
+				storeReader(a, s, s.findSub(want.Filter), c.Reader)
+			}
+		}
 		a.devices.recordSubscribe(s, c)
 		a.receipts.receiptsOnSubscribe(s, c.Subscriptions, r.Pos)
 	}
@@ -96,6 +104,7 @@ func (n *sub) toProto() *logpb.SessionSubscription {
 		Subscription: SubscriptionRecord(n.Subscription),
 		FilterId:     n.filter.id, Since: uint64(n.since), Began: uint64(n.began),
 		Replay: n.retained, Waits: n.queuesQoS0, Playback: n.playback, Leaving: n.leaving, Suspended: n.suspended,
+		Reader: n.reader.record(),
 	}
 }
 

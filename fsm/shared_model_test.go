@@ -26,8 +26,8 @@ type shift struct {
 }
 
 // TestSharedIsOwedOnce: whatever members do, each message of their group is owed to one of
-// them, or kept for the group, until it is acknowledged, or the group ends, or the session
-// that had begun to take it at QoS 2; and while a member is connected, nothing else waits
+// them, or kept for the group, until it is acknowledged, or the session ends that had begun
+// to take it at QoS 2, and is set aside when the group ends; and while a member is connected, nothing else waits
 // for one that is away.
 func TestSharedIsOwedOnce(t *testing.T) {
 	seed.Check(t, func(rt *rapid.T) {
@@ -212,7 +212,7 @@ func (s *shift) judge() {
 				s.Fatalf("message %s waits for %q and for %q", payload, other, client)
 			}
 			now[payload] = client
-			if len(connected) > 0 && !slices.Contains(connected, client) && o.outbound[q.Pos] == nil {
+			if len(connected) > 0 && !slices.Contains(connected, client) && !o.isRefusedQueue() && o.outbound[q.Pos] == nil {
 				s.Fatalf("message %s waits for %q, which is away, while %v are connected", payload, client, connected)
 			}
 			if s.over[payload] && o.outbound[q.Pos] == nil {
@@ -224,12 +224,12 @@ func (s *shift) judge() {
 		}
 	}
 	if len(members) == 0 {
-		if len(now) > 0 {
-			s.Fatalf("of a group without members %v waits", now)
+		for payload, client := range now {
+			if !st.sessions[client].isRefusedQueue() {
+				s.Fatalf("of a group without members, %s waits for %q", payload, client)
+			}
 		}
-		clear(s.owed)
 		s.fresh = nil
-		return
 	}
 	for _, payload := range s.fresh {
 		s.owed[payload] = "whoever was chosen"

@@ -48,6 +48,7 @@ type state struct {
 	// pendingGroups has the share groups that may have messages to reassign, by text. The value is the cluster
 	// time from which they may, or 0 for now.
 	pendingGroups map[string]int64
+	waitingGroups waitingGroups
 
 	topicCache topics.Topics[topicMatch] // the matches of recently used topics
 

@@ -161,7 +161,7 @@ func (st *state) loadSubscription(k string, r *logpb.SessionSubscription) {
 	}
 	n := &sub{Subscription: subscriptionOf(r.Subscription), since: session.Pos(r.Since), began: session.Pos(r.Began)}
 	n.retained, n.queuesQoS0, n.playback = r.Replay, r.Waits, r.Playback
-	n.leaving, n.suspended = r.Leaving, r.Suspended
+	n.leaving, n.suspended, n.reader = r.Leaving, r.Suspended, newMemberReader(r.Reader)
 	n.filter = st.filterFor(n.Filter, r.FilterId)
 	st.attachSub(s, n)
 	if s.hasOpenSpan() && n.filter.group == nil {

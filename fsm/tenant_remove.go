@@ -91,6 +91,11 @@ func firstOfTenant[V any](all map[string]V, tenant string, tenantOf func(key str
 // removeTenantRecords deletes some of a tenant's sessions, users and rules, and reports whether it found any.
 func (tt *tenantTable) removeTenantRecords(tenant string) (found bool) {
 	clients := firstOfTenant(tt.clients.scanSessions(), tenant, tenancy.SplitClientID)
+	if len(clients) == 0 && tt.reached >= LevelV070 { // Its share groups have ended, and have set their messages aside.
+		clients = firstOfTenant(tt.clients.scanSessions(), tenant, func(id string) (string, string) {
+			return tenantOfSession(tt.Tenants, tt.sessions[id]), id
+		})
+	}
 	for _, client := range clients {
 		end := &logpb.SessionEnd{Client: client}
 		tt.clients.catchUpSession(&logpb.Item{Kind: &logpb.Item_SessionEnd{SessionEnd: end}})

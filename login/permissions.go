@@ -55,14 +55,26 @@ type bearerRights struct {
 	ownsClientID bool
 }
 
-var _ broker.Bearer = (*bearerRights)(nil)
+var (
+	_ broker.Bearer     = (*bearerRights)(nil)
+	_ broker.Identified = (*bearerRights)(nil)
+)
 
 // Bearer returns the certificate fields, roles and rules that decide later whether the client may publish to topic.
 func (r *bearerRights) Bearer(topic string) *logpb.Bearer {
+	return r.record(func(g *auth.Grant) []auth.Rule { return g.RulesAbout(r.who, topic) })
+}
+
+// Identity returns the certificate fields, and all roles and rules of the client's JWT or backend's answer.
+func (r *bearerRights) Identity() *logpb.Bearer {
+	return r.record(func(g *auth.Grant) []auth.Rule { return g.Rules })
+}
+
+func (r *bearerRights) record(rulesOf func(*auth.Grant) []auth.Rule) *logpb.Bearer {
 	w := r.who
 	b := &logpb.Bearer{Cn: w.Cert.CN, O: w.Cert.O, Ou: w.Cert.OU, Dns: w.Cert.DNS, IsAnswer: w.Answer != nil}
 	if grant := cmp.Or(w.Answer, w.Grant); grant != nil {
-		b.Roles, b.Rules = grant.Roles, fsm.RuleRecords(grant.RulesAbout(w, topic))
+		b.Roles, b.Rules = grant.Roles, fsm.RuleRecords(rulesOf(grant))
 	}
 	return b
 }

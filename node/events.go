@@ -33,6 +33,10 @@ func (n *Node) dispatchEvents(events []fsm.Event) {
 			n.queues.noteShareFailure(problems.ShareFailed, &e)
 		case fsm.EventShareRefused:
 			n.queues.noteShareFailure(problems.ShareRefused, &e)
+		case fsm.EventShareUnreadable:
+			n.queues.noteShareUnreadable(&e)
+		case fsm.EventShareEnded:
+			n.queues.noteShareEnd(&e)
 		case fsm.EventDelayedLate:
 			n.queues.countDelayedDrop(problems.DelayedLate, e.Message)
 		case fsm.EventDelayedOverdue:

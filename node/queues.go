@@ -102,6 +102,22 @@ func (q *queueLimiter) noteShareFailure(reason string, e *fsm.Event) {
 	})
 }
 
+// noteShareUnreadable notes that a message was set aside because no member of its share group may take it.
+func (q *queueLimiter) noteShareUnreadable(e *fsm.Event) {
+	q.noteDrop(problems.Report{
+		Reason: problems.ShareUnreadable, Client: e.Client, Detail: []any{"topic", e.Message.Topic, "publisher", e.Message.Publisher},
+		More: []any{"group", e.Client}, Line: "setting aside a message that no member of its share group may take",
+	})
+}
+
+// noteShareEnd notes that the backlog of a share group was set aside. It has no Count, because nothing was dropped.
+func (q *queueLimiter) noteShareEnd(e *fsm.Event) {
+	q.noteDrop(problems.Report{
+		Reason: problems.ShareAbandoned, Client: e.Client, Detail: []any{"messages", e.Number},
+		More: []any{"group", e.Client}, Line: "a share group has ended; setting its backlog aside",
+	})
+}
+
 // countDelayedDrop notes that a delayed message was dropped when it was due.
 func (q *queueLimiter) countDelayedDrop(reason string, m *session.Message) {
 	q.noteDrop(problems.Report{

@@ -307,8 +307,9 @@ func (op *Operator) overview(ctx context.Context) (api.Overview, []alarm.Webhook
 func (op *Operator) alarmInputs(reports []nodeStatus) alarm.Inputs {
 	f := alarm.Inputs{Backups: op.backups.Jobs(), CAUntil: op.earliestCAExpiry(), Policy: op.Store.Policy()}
 	f.Nodes = make([]alarm.NodeStatus, len(reports))
-	f.Audit, f.ShareRefused = op.Store.AuditReach(), shares.RefusedCounts(op.Store)
 	f.FullQueues = op.Store.FullQueues()
+	f.Audit = op.Store.AuditReach()
+	f.ShareRefused, f.ShareEnded = shares.RefusedCounts(op.Store)
 	f.Tenants, _ = op.Tenants.ListTenants(op.ctx) // It never fails.
 	f.NeedsHistoryBackup = len(f.Backups) > 0 && op.backups.NeedsHistoryBackup()
 	split := op.Members.SplitStatus()

@@ -2531,6 +2531,7 @@ type Subscribe struct {
 	Client        string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
 	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Subscriptions []*Subscription        `protobuf:"bytes,3,rep,name=subscriptions,proto3" json:"subscriptions,omitempty"`
+	Reader        *Reader                `protobuf:"bytes,4,opt,name=reader,proto3" json:"reader,omitempty"` // for the shared ones among them, from level 23
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2586,6 +2587,135 @@ func (x *Subscribe) GetSubscriptions() []*Subscription {
 	return nil
 }
 
+func (x *Subscribe) GetReader() *Reader {
+	if x != nil {
+		return x.Reader
+	}
+	return nil
+}
+
+// Reader holds what decides which messages a member of a share group can be sent.
+type Reader struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	User          string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
+	Bearer        *Bearer                `protobuf:"bytes,2,opt,name=bearer,proto3" json:"bearer,omitempty"`
+	MaxPacket     uint32                 `protobuf:"varint,3,opt,name=max_packet,json=maxPacket,proto3" json:"max_packet,omitempty"`          // its Maximum Packet Size; 0: none
+	TopicAliases  bool                   `protobuf:"varint,4,opt,name=topic_aliases,json=topicAliases,proto3" json:"topic_aliases,omitempty"` // it is sent topic aliases, which count towards that size
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Reader) Reset() {
+	*x = Reader{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Reader) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Reader) ProtoMessage() {}
+
+func (x *Reader) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Reader.ProtoReflect.Descriptor instead.
+func (*Reader) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *Reader) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *Reader) GetBearer() *Bearer {
+	if x != nil {
+		return x.Bearer
+	}
+	return nil
+}
+
+func (x *Reader) GetMaxPacket() uint32 {
+	if x != nil {
+		return x.MaxPacket
+	}
+	return 0
+}
+
+func (x *Reader) GetTopicAliases() bool {
+	if x != nil {
+		return x.TopicAliases
+	}
+	return false
+}
+
+// Deferral describes the messages in a deferred queue of a share group, by the sorted digests of the members' access.
+type Deferral struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Denied        []uint64               `protobuf:"fixed64,1,rep,packed,name=denied,proto3" json:"denied,omitempty"`   // may take none of them
+	Awaited       []uint64               `protobuf:"fixed64,2,rep,packed,name=awaited,proto3" json:"awaited,omitempty"` // one of these may take each of them
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Deferral) Reset() {
+	*x = Deferral{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Deferral) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Deferral) ProtoMessage() {}
+
+func (x *Deferral) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Deferral.ProtoReflect.Descriptor instead.
+func (*Deferral) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *Deferral) GetDenied() []uint64 {
+	if x != nil {
+		return x.Denied
+	}
+	return nil
+}
+
+func (x *Deferral) GetAwaited() []uint64 {
+	if x != nil {
+		return x.Awaited
+	}
+	return nil
+}
+
 type Unsubscribe struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Client        string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
@@ -2597,7 +2727,7 @@ type Unsubscribe struct {
 
 func (x *Unsubscribe) Reset() {
 	*x = Unsubscribe{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[16]
+	mi := &file_fsm_logpb_log_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2609,7 +2739,7 @@ func (x *Unsubscribe) String() string {
 func (*Unsubscribe) ProtoMessage() {}
 
 func (x *Unsubscribe) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[16]
+	mi := &file_fsm_logpb_log_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2622,7 +2752,7 @@ func (x *Unsubscribe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unsubscribe.ProtoReflect.Descriptor instead.
 func (*Unsubscribe) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{16}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Unsubscribe) GetClient() string {
@@ -2658,7 +2788,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[17]
+	mi := &file_fsm_logpb_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2670,7 +2800,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[17]
+	mi := &file_fsm_logpb_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2683,7 +2813,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{17}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Progress) GetSessions() []*SessionProgress {
@@ -2722,15 +2852,17 @@ type SessionProgress struct {
 	Note      *ReceiptNote        `protobuf:"bytes,171,opt,name=note,proto3" json:"note,omitempty"`
 	// For a member of a share group, from level 21: how many messages it is given beyond its window, and the position
 	// of the newest one that it has acknowledged.
-	Prefetch      uint32 `protobuf:"varint,10,opt,name=prefetch,proto3" json:"prefetch,omitempty"`
-	LastJob       uint64 `protobuf:"varint,11,opt,name=last_job,json=lastJob,proto3" json:"last_job,omitempty"`
+	Prefetch uint32 `protobuf:"varint,10,opt,name=prefetch,proto3" json:"prefetch,omitempty"`
+	LastJob  uint64 `protobuf:"varint,11,opt,name=last_job,json=lastJob,proto3" json:"last_job,omitempty"`
+	// From level 23: the member has resumed its session, and has been sent none of its messages yet.
+	Reader        *Reader `protobuf:"bytes,12,opt,name=reader,proto3" json:"reader,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SessionProgress) Reset() {
 	*x = SessionProgress{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[18]
+	mi := &file_fsm_logpb_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2742,7 +2874,7 @@ func (x *SessionProgress) String() string {
 func (*SessionProgress) ProtoMessage() {}
 
 func (x *SessionProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[18]
+	mi := &file_fsm_logpb_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2755,7 +2887,7 @@ func (x *SessionProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionProgress.ProtoReflect.Descriptor instead.
 func (*SessionProgress) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{18}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SessionProgress) GetClient() string {
@@ -2856,6 +2988,13 @@ func (x *SessionProgress) GetLastJob() uint64 {
 	return 0
 }
 
+func (x *SessionProgress) GetReader() *Reader {
+	if x != nil {
+		return x.Reader
+	}
+	return nil
+}
+
 // Replayed reports how far the retained messages of a subscription have been acknowledged: see Replay.
 type Replayed struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2869,7 +3008,7 @@ type Replayed struct {
 
 func (x *Replayed) Reset() {
 	*x = Replayed{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[19]
+	mi := &file_fsm_logpb_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2881,7 +3020,7 @@ func (x *Replayed) String() string {
 func (*Replayed) ProtoMessage() {}
 
 func (x *Replayed) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[19]
+	mi := &file_fsm_logpb_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2894,7 +3033,7 @@ func (x *Replayed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replayed.ProtoReflect.Descriptor instead.
 func (*Replayed) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{19}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Replayed) GetFilter() string {
@@ -2937,7 +3076,7 @@ type Rel struct {
 
 func (x *Rel) Reset() {
 	*x = Rel{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[20]
+	mi := &file_fsm_logpb_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2949,7 +3088,7 @@ func (x *Rel) String() string {
 func (*Rel) ProtoMessage() {}
 
 func (x *Rel) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[20]
+	mi := &file_fsm_logpb_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2962,7 +3101,7 @@ func (x *Rel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rel.ProtoReflect.Descriptor instead.
 func (*Rel) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{20}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Rel) GetClient() string {
@@ -2998,7 +3137,7 @@ type Outbound struct {
 
 func (x *Outbound) Reset() {
 	*x = Outbound{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[21]
+	mi := &file_fsm_logpb_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3010,7 +3149,7 @@ func (x *Outbound) String() string {
 func (*Outbound) ProtoMessage() {}
 
 func (x *Outbound) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[21]
+	mi := &file_fsm_logpb_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3023,7 +3162,7 @@ func (x *Outbound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outbound.ProtoReflect.Descriptor instead.
 func (*Outbound) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{21}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Outbound) GetClient() string {
@@ -3069,7 +3208,7 @@ type Out struct {
 
 func (x *Out) Reset() {
 	*x = Out{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[22]
+	mi := &file_fsm_logpb_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3081,7 +3220,7 @@ func (x *Out) String() string {
 func (*Out) ProtoMessage() {}
 
 func (x *Out) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[22]
+	mi := &file_fsm_logpb_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3094,7 +3233,7 @@ func (x *Out) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Out.ProtoReflect.Descriptor instead.
 func (*Out) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{22}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Out) GetPos() uint64 {
@@ -3194,7 +3333,7 @@ type UserPut struct {
 
 func (x *UserPut) Reset() {
 	*x = UserPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[23]
+	mi := &file_fsm_logpb_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3206,7 +3345,7 @@ func (x *UserPut) String() string {
 func (*UserPut) ProtoMessage() {}
 
 func (x *UserPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[23]
+	mi := &file_fsm_logpb_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3219,7 +3358,7 @@ func (x *UserPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserPut.ProtoReflect.Descriptor instead.
 func (*UserPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{23}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *UserPut) GetName() string {
@@ -3357,7 +3496,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[24]
+	mi := &file_fsm_logpb_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3369,7 +3508,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[24]
+	mi := &file_fsm_logpb_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3382,7 +3521,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{24}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Quota) GetMessageRate() uint32 {
@@ -3459,7 +3598,7 @@ type UserLearn struct {
 
 func (x *UserLearn) Reset() {
 	*x = UserLearn{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[25]
+	mi := &file_fsm_logpb_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3471,7 +3610,7 @@ func (x *UserLearn) String() string {
 func (*UserLearn) ProtoMessage() {}
 
 func (x *UserLearn) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[25]
+	mi := &file_fsm_logpb_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3484,7 +3623,7 @@ func (x *UserLearn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserLearn.ProtoReflect.Descriptor instead.
 func (*UserLearn) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{25}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *UserLearn) GetName() string {
@@ -3582,7 +3721,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[26]
+	mi := &file_fsm_logpb_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3594,7 +3733,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[26]
+	mi := &file_fsm_logpb_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3607,7 +3746,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{26}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Origin) GetSource() string {
@@ -3676,7 +3815,7 @@ type Enrol struct {
 
 func (x *Enrol) Reset() {
 	*x = Enrol{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[27]
+	mi := &file_fsm_logpb_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3688,7 +3827,7 @@ func (x *Enrol) String() string {
 func (*Enrol) ProtoMessage() {}
 
 func (x *Enrol) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[27]
+	mi := &file_fsm_logpb_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3701,7 +3840,7 @@ func (x *Enrol) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Enrol.ProtoReflect.Descriptor instead.
 func (*Enrol) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{27}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Enrol) GetId() string {
@@ -3751,7 +3890,7 @@ type Enrolment struct {
 
 func (x *Enrolment) Reset() {
 	*x = Enrolment{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[28]
+	mi := &file_fsm_logpb_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3763,7 +3902,7 @@ func (x *Enrolment) String() string {
 func (*Enrolment) ProtoMessage() {}
 
 func (x *Enrolment) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[28]
+	mi := &file_fsm_logpb_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3776,7 +3915,7 @@ func (x *Enrolment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Enrolment.ProtoReflect.Descriptor instead.
 func (*Enrolment) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{28}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Enrolment) GetGroup() string {
@@ -3810,7 +3949,7 @@ type UserRemove struct {
 
 func (x *UserRemove) Reset() {
 	*x = UserRemove{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[29]
+	mi := &file_fsm_logpb_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3822,7 +3961,7 @@ func (x *UserRemove) String() string {
 func (*UserRemove) ProtoMessage() {}
 
 func (x *UserRemove) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[29]
+	mi := &file_fsm_logpb_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3835,7 +3974,7 @@ func (x *UserRemove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserRemove.ProtoReflect.Descriptor instead.
 func (*UserRemove) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{29}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *UserRemove) GetName() string {
@@ -3863,7 +4002,7 @@ type Rule struct {
 
 func (x *Rule) Reset() {
 	*x = Rule{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[30]
+	mi := &file_fsm_logpb_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3875,7 +4014,7 @@ func (x *Rule) String() string {
 func (*Rule) ProtoMessage() {}
 
 func (x *Rule) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[30]
+	mi := &file_fsm_logpb_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3888,7 +4027,7 @@ func (x *Rule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rule.ProtoReflect.Descriptor instead.
 func (*Rule) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{30}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Rule) GetAllow() bool {
@@ -3924,7 +4063,7 @@ type AclPut struct {
 
 func (x *AclPut) Reset() {
 	*x = AclPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[31]
+	mi := &file_fsm_logpb_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3936,7 +4075,7 @@ func (x *AclPut) String() string {
 func (*AclPut) ProtoMessage() {}
 
 func (x *AclPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[31]
+	mi := &file_fsm_logpb_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3949,7 +4088,7 @@ func (x *AclPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclPut.ProtoReflect.Descriptor instead.
 func (*AclPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{31}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AclPut) GetSubject() string {
@@ -3977,7 +4116,7 @@ type AclReplace struct {
 
 func (x *AclReplace) Reset() {
 	*x = AclReplace{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[32]
+	mi := &file_fsm_logpb_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3989,7 +4128,7 @@ func (x *AclReplace) String() string {
 func (*AclReplace) ProtoMessage() {}
 
 func (x *AclReplace) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[32]
+	mi := &file_fsm_logpb_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4002,7 +4141,7 @@ func (x *AclReplace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclReplace.ProtoReflect.Descriptor instead.
 func (*AclReplace) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{32}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AclReplace) GetAcls() []*AclPut {
@@ -4033,7 +4172,7 @@ type Apply struct {
 
 func (x *Apply) Reset() {
 	*x = Apply{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[33]
+	mi := &file_fsm_logpb_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4045,7 +4184,7 @@ func (x *Apply) String() string {
 func (*Apply) ProtoMessage() {}
 
 func (x *Apply) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[33]
+	mi := &file_fsm_logpb_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4058,7 +4197,7 @@ func (x *Apply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Apply.ProtoReflect.Descriptor instead.
 func (*Apply) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{33}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Apply) GetOwner() string {
@@ -4101,7 +4240,7 @@ type ApplyState struct {
 
 func (x *ApplyState) Reset() {
 	*x = ApplyState{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[34]
+	mi := &file_fsm_logpb_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4113,7 +4252,7 @@ func (x *ApplyState) String() string {
 func (*ApplyState) ProtoMessage() {}
 
 func (x *ApplyState) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[34]
+	mi := &file_fsm_logpb_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4126,7 +4265,7 @@ func (x *ApplyState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyState.ProtoReflect.Descriptor instead.
 func (*ApplyState) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{34}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ApplyState) GetVersion() uint64 {
@@ -4161,7 +4300,7 @@ type OwnerVersion struct {
 
 func (x *OwnerVersion) Reset() {
 	*x = OwnerVersion{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[35]
+	mi := &file_fsm_logpb_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4173,7 +4312,7 @@ func (x *OwnerVersion) String() string {
 func (*OwnerVersion) ProtoMessage() {}
 
 func (x *OwnerVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[35]
+	mi := &file_fsm_logpb_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4186,7 +4325,7 @@ func (x *OwnerVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnerVersion.ProtoReflect.Descriptor instead.
 func (*OwnerVersion) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{35}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *OwnerVersion) GetOwner() string {
@@ -4214,7 +4353,7 @@ type AppliedFile struct {
 
 func (x *AppliedFile) Reset() {
 	*x = AppliedFile{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[36]
+	mi := &file_fsm_logpb_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4226,7 +4365,7 @@ func (x *AppliedFile) String() string {
 func (*AppliedFile) ProtoMessage() {}
 
 func (x *AppliedFile) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[36]
+	mi := &file_fsm_logpb_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4239,7 +4378,7 @@ func (x *AppliedFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppliedFile.ProtoReflect.Descriptor instead.
 func (*AppliedFile) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{36}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AppliedFile) GetHash() string {
@@ -4274,7 +4413,7 @@ type ObjectChange struct {
 
 func (x *ObjectChange) Reset() {
 	*x = ObjectChange{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[37]
+	mi := &file_fsm_logpb_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4286,7 +4425,7 @@ func (x *ObjectChange) String() string {
 func (*ObjectChange) ProtoMessage() {}
 
 func (x *ObjectChange) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[37]
+	mi := &file_fsm_logpb_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4299,7 +4438,7 @@ func (x *ObjectChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectChange.ProtoReflect.Descriptor instead.
 func (*ObjectChange) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{37}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ObjectChange) GetKind() string {
@@ -4367,7 +4506,7 @@ type By struct {
 
 func (x *By) Reset() {
 	*x = By{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[38]
+	mi := &file_fsm_logpb_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4379,7 +4518,7 @@ func (x *By) String() string {
 func (*By) ProtoMessage() {}
 
 func (x *By) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[38]
+	mi := &file_fsm_logpb_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4392,7 +4531,7 @@ func (x *By) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use By.ProtoReflect.Descriptor instead.
 func (*By) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{38}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *By) GetActor() string {
@@ -4457,7 +4596,7 @@ type AuditPut struct {
 
 func (x *AuditPut) Reset() {
 	*x = AuditPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[39]
+	mi := &file_fsm_logpb_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4469,7 +4608,7 @@ func (x *AuditPut) String() string {
 func (*AuditPut) ProtoMessage() {}
 
 func (x *AuditPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[39]
+	mi := &file_fsm_logpb_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4482,7 +4621,7 @@ func (x *AuditPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditPut.ProtoReflect.Descriptor instead.
 func (*AuditPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{39}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *AuditPut) GetBy() *By {
@@ -4527,7 +4666,7 @@ type BanPut struct {
 
 func (x *BanPut) Reset() {
 	*x = BanPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[40]
+	mi := &file_fsm_logpb_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4539,7 +4678,7 @@ func (x *BanPut) String() string {
 func (*BanPut) ProtoMessage() {}
 
 func (x *BanPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[40]
+	mi := &file_fsm_logpb_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4552,7 +4691,7 @@ func (x *BanPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BanPut.ProtoReflect.Descriptor instead.
 func (*BanPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{40}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *BanPut) GetKind() string {
@@ -4600,7 +4739,7 @@ type BanRemove struct {
 
 func (x *BanRemove) Reset() {
 	*x = BanRemove{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[41]
+	mi := &file_fsm_logpb_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4612,7 +4751,7 @@ func (x *BanRemove) String() string {
 func (*BanRemove) ProtoMessage() {}
 
 func (x *BanRemove) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[41]
+	mi := &file_fsm_logpb_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4625,7 +4764,7 @@ func (x *BanRemove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BanRemove.ProtoReflect.Descriptor instead.
 func (*BanRemove) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{41}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *BanRemove) GetKind() string {
@@ -4653,7 +4792,7 @@ type SecretPut struct {
 
 func (x *SecretPut) Reset() {
 	*x = SecretPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[42]
+	mi := &file_fsm_logpb_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4665,7 +4804,7 @@ func (x *SecretPut) String() string {
 func (*SecretPut) ProtoMessage() {}
 
 func (x *SecretPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[42]
+	mi := &file_fsm_logpb_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4678,7 +4817,7 @@ func (x *SecretPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretPut.ProtoReflect.Descriptor instead.
 func (*SecretPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{42}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SecretPut) GetName() string {
@@ -4708,7 +4847,7 @@ type TokenPut struct {
 
 func (x *TokenPut) Reset() {
 	*x = TokenPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[43]
+	mi := &file_fsm_logpb_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4720,7 +4859,7 @@ func (x *TokenPut) String() string {
 func (*TokenPut) ProtoMessage() {}
 
 func (x *TokenPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[43]
+	mi := &file_fsm_logpb_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4733,7 +4872,7 @@ func (x *TokenPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenPut.ProtoReflect.Descriptor instead.
 func (*TokenPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{43}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *TokenPut) GetId() string {
@@ -4784,7 +4923,7 @@ type TokenSpend struct {
 
 func (x *TokenSpend) Reset() {
 	*x = TokenSpend{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[44]
+	mi := &file_fsm_logpb_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4796,7 +4935,7 @@ func (x *TokenSpend) String() string {
 func (*TokenSpend) ProtoMessage() {}
 
 func (x *TokenSpend) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[44]
+	mi := &file_fsm_logpb_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4809,7 +4948,7 @@ func (x *TokenSpend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenSpend.ProtoReflect.Descriptor instead.
 func (*TokenSpend) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{44}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *TokenSpend) GetId() string {
@@ -4849,7 +4988,7 @@ type TokenRevoke struct {
 
 func (x *TokenRevoke) Reset() {
 	*x = TokenRevoke{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[45]
+	mi := &file_fsm_logpb_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4861,7 +5000,7 @@ func (x *TokenRevoke) String() string {
 func (*TokenRevoke) ProtoMessage() {}
 
 func (x *TokenRevoke) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[45]
+	mi := &file_fsm_logpb_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4874,7 +5013,7 @@ func (x *TokenRevoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenRevoke.ProtoReflect.Descriptor instead.
 func (*TokenRevoke) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{45}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *TokenRevoke) GetId() string {
@@ -4898,7 +5037,7 @@ type MemberPut struct {
 
 func (x *MemberPut) Reset() {
 	*x = MemberPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[46]
+	mi := &file_fsm_logpb_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4910,7 +5049,7 @@ func (x *MemberPut) String() string {
 func (*MemberPut) ProtoMessage() {}
 
 func (x *MemberPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[46]
+	mi := &file_fsm_logpb_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4923,7 +5062,7 @@ func (x *MemberPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberPut.ProtoReflect.Descriptor instead.
 func (*MemberPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{46}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *MemberPut) GetNode() string {
@@ -4981,7 +5120,7 @@ type MemberPlace struct {
 
 func (x *MemberPlace) Reset() {
 	*x = MemberPlace{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[47]
+	mi := &file_fsm_logpb_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4993,7 +5132,7 @@ func (x *MemberPlace) String() string {
 func (*MemberPlace) ProtoMessage() {}
 
 func (x *MemberPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[47]
+	mi := &file_fsm_logpb_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5006,7 +5145,7 @@ func (x *MemberPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberPlace.ProtoReflect.Descriptor instead.
 func (*MemberPlace) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{47}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *MemberPlace) GetNode() string {
@@ -5049,7 +5188,7 @@ type MemberEndpoint struct {
 
 func (x *MemberEndpoint) Reset() {
 	*x = MemberEndpoint{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[48]
+	mi := &file_fsm_logpb_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5061,7 +5200,7 @@ func (x *MemberEndpoint) String() string {
 func (*MemberEndpoint) ProtoMessage() {}
 
 func (x *MemberEndpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[48]
+	mi := &file_fsm_logpb_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5074,7 +5213,7 @@ func (x *MemberEndpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberEndpoint.ProtoReflect.Descriptor instead.
 func (*MemberEndpoint) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{48}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *MemberEndpoint) GetNode() string {
@@ -5108,7 +5247,7 @@ type MemberRemove struct {
 
 func (x *MemberRemove) Reset() {
 	*x = MemberRemove{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[49]
+	mi := &file_fsm_logpb_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5120,7 +5259,7 @@ func (x *MemberRemove) String() string {
 func (*MemberRemove) ProtoMessage() {}
 
 func (x *MemberRemove) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[49]
+	mi := &file_fsm_logpb_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5133,7 +5272,7 @@ func (x *MemberRemove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRemove.ProtoReflect.Descriptor instead.
 func (*MemberRemove) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{49}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *MemberRemove) GetNode() string {
@@ -5169,7 +5308,7 @@ type CertPut struct {
 
 func (x *CertPut) Reset() {
 	*x = CertPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[50]
+	mi := &file_fsm_logpb_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5181,7 +5320,7 @@ func (x *CertPut) String() string {
 func (*CertPut) ProtoMessage() {}
 
 func (x *CertPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[50]
+	mi := &file_fsm_logpb_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5194,7 +5333,7 @@ func (x *CertPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertPut.ProtoReflect.Descriptor instead.
 func (*CertPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{50}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *CertPut) GetSerial() string {
@@ -5272,7 +5411,7 @@ type CertRevoke struct {
 
 func (x *CertRevoke) Reset() {
 	*x = CertRevoke{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[51]
+	mi := &file_fsm_logpb_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5284,7 +5423,7 @@ func (x *CertRevoke) String() string {
 func (*CertRevoke) ProtoMessage() {}
 
 func (x *CertRevoke) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[51]
+	mi := &file_fsm_logpb_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5297,7 +5436,7 @@ func (x *CertRevoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertRevoke.ProtoReflect.Descriptor instead.
 func (*CertRevoke) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{51}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *CertRevoke) GetSubject() string {
@@ -5325,7 +5464,7 @@ type Resume struct {
 
 func (x *Resume) Reset() {
 	*x = Resume{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[52]
+	mi := &file_fsm_logpb_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5337,7 +5476,7 @@ func (x *Resume) String() string {
 func (*Resume) ProtoMessage() {}
 
 func (x *Resume) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[52]
+	mi := &file_fsm_logpb_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5350,7 +5489,7 @@ func (x *Resume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resume.ProtoReflect.Descriptor instead.
 func (*Resume) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{52}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Resume) GetNotice() *Alarm {
@@ -5370,7 +5509,7 @@ type SettingPut struct {
 
 func (x *SettingPut) Reset() {
 	*x = SettingPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[53]
+	mi := &file_fsm_logpb_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5382,7 +5521,7 @@ func (x *SettingPut) String() string {
 func (*SettingPut) ProtoMessage() {}
 
 func (x *SettingPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[53]
+	mi := &file_fsm_logpb_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5395,7 +5534,7 @@ func (x *SettingPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettingPut.ProtoReflect.Descriptor instead.
 func (*SettingPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{53}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SettingPut) GetKey() string {
@@ -5423,7 +5562,7 @@ type SharePut struct {
 
 func (x *SharePut) Reset() {
 	*x = SharePut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[54]
+	mi := &file_fsm_logpb_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5435,7 +5574,7 @@ func (x *SharePut) String() string {
 func (*SharePut) ProtoMessage() {}
 
 func (x *SharePut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[54]
+	mi := &file_fsm_logpb_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5448,7 +5587,7 @@ func (x *SharePut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharePut.ProtoReflect.Descriptor instead.
 func (*SharePut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{54}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SharePut) GetName() string {
@@ -5478,7 +5617,7 @@ type ShareReturn struct {
 
 func (x *ShareReturn) Reset() {
 	*x = ShareReturn{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[55]
+	mi := &file_fsm_logpb_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5490,7 +5629,7 @@ func (x *ShareReturn) String() string {
 func (*ShareReturn) ProtoMessage() {}
 
 func (x *ShareReturn) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[55]
+	mi := &file_fsm_logpb_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5503,7 +5642,7 @@ func (x *ShareReturn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareReturn.ProtoReflect.Descriptor instead.
 func (*ShareReturn) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{55}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ShareReturn) GetClient() string {
@@ -5542,7 +5681,7 @@ type ShareSettle struct {
 
 func (x *ShareSettle) Reset() {
 	*x = ShareSettle{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[56]
+	mi := &file_fsm_logpb_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5554,7 +5693,7 @@ func (x *ShareSettle) String() string {
 func (*ShareSettle) ProtoMessage() {}
 
 func (x *ShareSettle) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[56]
+	mi := &file_fsm_logpb_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5567,7 +5706,7 @@ func (x *ShareSettle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareSettle.ProtoReflect.Descriptor instead.
 func (*ShareSettle) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{56}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ShareSettle) GetName() string {
@@ -5617,13 +5756,14 @@ type Failure struct {
 	// The cluster time in ms up to which it is to be the only job in flight on its connection.
 	AloneUntil    int64  `protobuf:"varint,10,opt,name=alone_until,json=aloneUntil,proto3" json:"alone_until,omitempty"`
 	Disconnects   uint32 `protobuf:"varint,11,opt,name=disconnects,proto3" json:"disconnects,omitempty"` // how often it was the oldest job of a member that sent a normal DISCONNECT
+	Cause         string `protobuf:"bytes,12,opt,name=cause,proto3" json:"cause,omitempty"`              // from level 23: an fsm.RefusalCause, if it was set aside for another cause than its attempts
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[57]
+	mi := &file_fsm_logpb_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5635,7 +5775,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[57]
+	mi := &file_fsm_logpb_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5648,7 +5788,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{57}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Failure) GetAttempts() uint32 {
@@ -5728,6 +5868,13 @@ func (x *Failure) GetDisconnects() uint32 {
 	return 0
 }
 
+func (x *Failure) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
 // SessionEnd deletes a session at an operator's request.
 type SessionEnd struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5738,7 +5885,7 @@ type SessionEnd struct {
 
 func (x *SessionEnd) Reset() {
 	*x = SessionEnd{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[58]
+	mi := &file_fsm_logpb_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5750,7 +5897,7 @@ func (x *SessionEnd) String() string {
 func (*SessionEnd) ProtoMessage() {}
 
 func (x *SessionEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[58]
+	mi := &file_fsm_logpb_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5763,7 +5910,7 @@ func (x *SessionEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionEnd.ProtoReflect.Descriptor instead.
 func (*SessionEnd) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{58}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SessionEnd) GetClient() string {
@@ -5785,7 +5932,7 @@ type SessionsEnd struct {
 
 func (x *SessionsEnd) Reset() {
 	*x = SessionsEnd{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[59]
+	mi := &file_fsm_logpb_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5797,7 +5944,7 @@ func (x *SessionsEnd) String() string {
 func (*SessionsEnd) ProtoMessage() {}
 
 func (x *SessionsEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[59]
+	mi := &file_fsm_logpb_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5810,7 +5957,7 @@ func (x *SessionsEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionsEnd.ProtoReflect.Descriptor instead.
 func (*SessionsEnd) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{59}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SessionsEnd) GetClients() []string {
@@ -5844,7 +5991,7 @@ type RetainedDelete struct {
 
 func (x *RetainedDelete) Reset() {
 	*x = RetainedDelete{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[60]
+	mi := &file_fsm_logpb_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5856,7 +6003,7 @@ func (x *RetainedDelete) String() string {
 func (*RetainedDelete) ProtoMessage() {}
 
 func (x *RetainedDelete) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[60]
+	mi := &file_fsm_logpb_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5869,7 +6016,7 @@ func (x *RetainedDelete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetainedDelete.ProtoReflect.Descriptor instead.
 func (*RetainedDelete) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{60}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *RetainedDelete) GetMessages() []*RetainedVersion {
@@ -5890,7 +6037,7 @@ type RetainedVersion struct {
 
 func (x *RetainedVersion) Reset() {
 	*x = RetainedVersion{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[61]
+	mi := &file_fsm_logpb_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5902,7 +6049,7 @@ func (x *RetainedVersion) String() string {
 func (*RetainedVersion) ProtoMessage() {}
 
 func (x *RetainedVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[61]
+	mi := &file_fsm_logpb_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5915,7 +6062,7 @@ func (x *RetainedVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetainedVersion.ProtoReflect.Descriptor instead.
 func (*RetainedVersion) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{61}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *RetainedVersion) GetTopic() string {
@@ -5958,7 +6105,7 @@ type SessionPut struct {
 
 func (x *SessionPut) Reset() {
 	*x = SessionPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[62]
+	mi := &file_fsm_logpb_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5970,7 +6117,7 @@ func (x *SessionPut) String() string {
 func (*SessionPut) ProtoMessage() {}
 
 func (x *SessionPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[62]
+	mi := &file_fsm_logpb_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5983,7 +6130,7 @@ func (x *SessionPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionPut.ProtoReflect.Descriptor instead.
 func (*SessionPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{62}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *SessionPut) GetClient() string {
@@ -6076,7 +6223,7 @@ type Deposit struct {
 
 func (x *Deposit) Reset() {
 	*x = Deposit{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[63]
+	mi := &file_fsm_logpb_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6088,7 +6235,7 @@ func (x *Deposit) String() string {
 func (*Deposit) ProtoMessage() {}
 
 func (x *Deposit) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[63]
+	mi := &file_fsm_logpb_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6101,7 +6248,7 @@ func (x *Deposit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deposit.ProtoReflect.Descriptor instead.
 func (*Deposit) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{63}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Deposit) GetTopic() string {
@@ -6189,7 +6336,7 @@ type ApiTokenPut struct {
 
 func (x *ApiTokenPut) Reset() {
 	*x = ApiTokenPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[64]
+	mi := &file_fsm_logpb_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6201,7 +6348,7 @@ func (x *ApiTokenPut) String() string {
 func (*ApiTokenPut) ProtoMessage() {}
 
 func (x *ApiTokenPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[64]
+	mi := &file_fsm_logpb_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6214,7 +6361,7 @@ func (x *ApiTokenPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiTokenPut.ProtoReflect.Descriptor instead.
 func (*ApiTokenPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{64}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ApiTokenPut) GetId() string {
@@ -6268,7 +6415,7 @@ type ApiTokenRemove struct {
 
 func (x *ApiTokenRemove) Reset() {
 	*x = ApiTokenRemove{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[65]
+	mi := &file_fsm_logpb_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6280,7 +6427,7 @@ func (x *ApiTokenRemove) String() string {
 func (*ApiTokenRemove) ProtoMessage() {}
 
 func (x *ApiTokenRemove) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[65]
+	mi := &file_fsm_logpb_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6293,7 +6440,7 @@ func (x *ApiTokenRemove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiTokenRemove.ProtoReflect.Descriptor instead.
 func (*ApiTokenRemove) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{65}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ApiTokenRemove) GetId() string {
@@ -6318,7 +6465,7 @@ type Login struct {
 
 func (x *Login) Reset() {
 	*x = Login{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[66]
+	mi := &file_fsm_logpb_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6330,7 +6477,7 @@ func (x *Login) String() string {
 func (*Login) ProtoMessage() {}
 
 func (x *Login) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[66]
+	mi := &file_fsm_logpb_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6343,7 +6490,7 @@ func (x *Login) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Login.ProtoReflect.Descriptor instead.
 func (*Login) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{66}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Login) GetVia() string {
@@ -6399,7 +6546,7 @@ type LoginRenew struct {
 
 func (x *LoginRenew) Reset() {
 	*x = LoginRenew{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[67]
+	mi := &file_fsm_logpb_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6411,7 +6558,7 @@ func (x *LoginRenew) String() string {
 func (*LoginRenew) ProtoMessage() {}
 
 func (x *LoginRenew) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[67]
+	mi := &file_fsm_logpb_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6424,7 +6571,7 @@ func (x *LoginRenew) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginRenew.ProtoReflect.Descriptor instead.
 func (*LoginRenew) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{67}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *LoginRenew) GetId() string {
@@ -6460,7 +6607,7 @@ type AdminPublish struct {
 
 func (x *AdminPublish) Reset() {
 	*x = AdminPublish{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[68]
+	mi := &file_fsm_logpb_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6472,7 +6619,7 @@ func (x *AdminPublish) String() string {
 func (*AdminPublish) ProtoMessage() {}
 
 func (x *AdminPublish) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[68]
+	mi := &file_fsm_logpb_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6485,7 +6632,7 @@ func (x *AdminPublish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminPublish.ProtoReflect.Descriptor instead.
 func (*AdminPublish) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{68}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *AdminPublish) GetTopic() string {
@@ -6576,7 +6723,7 @@ type ConnectorPut struct {
 
 func (x *ConnectorPut) Reset() {
 	*x = ConnectorPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[69]
+	mi := &file_fsm_logpb_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6588,7 +6735,7 @@ func (x *ConnectorPut) String() string {
 func (*ConnectorPut) ProtoMessage() {}
 
 func (x *ConnectorPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[69]
+	mi := &file_fsm_logpb_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6601,7 +6748,7 @@ func (x *ConnectorPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorPut.ProtoReflect.Descriptor instead.
 func (*ConnectorPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{69}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ConnectorPut) GetName() string {
@@ -6683,7 +6830,7 @@ type ConnectorRemove struct {
 
 func (x *ConnectorRemove) Reset() {
 	*x = ConnectorRemove{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[70]
+	mi := &file_fsm_logpb_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6695,7 +6842,7 @@ func (x *ConnectorRemove) String() string {
 func (*ConnectorRemove) ProtoMessage() {}
 
 func (x *ConnectorRemove) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[70]
+	mi := &file_fsm_logpb_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6708,7 +6855,7 @@ func (x *ConnectorRemove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorRemove.ProtoReflect.Descriptor instead.
 func (*ConnectorRemove) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{70}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ConnectorRemove) GetName() string {
@@ -6739,7 +6886,7 @@ type ConnectorNote struct {
 
 func (x *ConnectorNote) Reset() {
 	*x = ConnectorNote{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[71]
+	mi := &file_fsm_logpb_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6751,7 +6898,7 @@ func (x *ConnectorNote) String() string {
 func (*ConnectorNote) ProtoMessage() {}
 
 func (x *ConnectorNote) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[71]
+	mi := &file_fsm_logpb_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6764,7 +6911,7 @@ func (x *ConnectorNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorNote.ProtoReflect.Descriptor instead.
 func (*ConnectorNote) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{71}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ConnectorNote) GetName() string {
@@ -6850,7 +6997,7 @@ type Settlement struct {
 
 func (x *Settlement) Reset() {
 	*x = Settlement{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[72]
+	mi := &file_fsm_logpb_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6862,7 +7009,7 @@ func (x *Settlement) String() string {
 func (*Settlement) ProtoMessage() {}
 
 func (x *Settlement) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[72]
+	mi := &file_fsm_logpb_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6875,7 +7022,7 @@ func (x *Settlement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settlement.ProtoReflect.Descriptor instead.
 func (*Settlement) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{72}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Settlement) GetEpoch() uint64 {
@@ -6938,7 +7085,7 @@ type Rejection struct {
 
 func (x *Rejection) Reset() {
 	*x = Rejection{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[73]
+	mi := &file_fsm_logpb_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6950,7 +7097,7 @@ func (x *Rejection) String() string {
 func (*Rejection) ProtoMessage() {}
 
 func (x *Rejection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[73]
+	mi := &file_fsm_logpb_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6963,7 +7110,7 @@ func (x *Rejection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rejection.ProtoReflect.Descriptor instead.
 func (*Rejection) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{73}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Rejection) GetAt() uint64 {
@@ -6993,7 +7140,7 @@ type Retry struct {
 
 func (x *Retry) Reset() {
 	*x = Retry{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[74]
+	mi := &file_fsm_logpb_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7005,7 +7152,7 @@ func (x *Retry) String() string {
 func (*Retry) ProtoMessage() {}
 
 func (x *Retry) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[74]
+	mi := &file_fsm_logpb_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7018,7 +7165,7 @@ func (x *Retry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retry.ProtoReflect.Descriptor instead.
 func (*Retry) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{74}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Retry) GetAt() uint64 {
@@ -7056,7 +7203,7 @@ type Remote struct {
 
 func (x *Remote) Reset() {
 	*x = Remote{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[75]
+	mi := &file_fsm_logpb_log_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7068,7 +7215,7 @@ func (x *Remote) String() string {
 func (*Remote) ProtoMessage() {}
 
 func (x *Remote) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[75]
+	mi := &file_fsm_logpb_log_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7081,7 +7228,7 @@ func (x *Remote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remote.ProtoReflect.Descriptor instead.
 func (*Remote) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{75}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Remote) GetCluster() string {
@@ -7128,7 +7275,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[76]
+	mi := &file_fsm_logpb_log_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7140,7 +7287,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[76]
+	mi := &file_fsm_logpb_log_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7153,7 +7300,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{76}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Trim) GetReason() uint32 {
@@ -7196,7 +7343,7 @@ type SessionTrim struct {
 
 func (x *SessionTrim) Reset() {
 	*x = SessionTrim{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[77]
+	mi := &file_fsm_logpb_log_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7208,7 +7355,7 @@ func (x *SessionTrim) String() string {
 func (*SessionTrim) ProtoMessage() {}
 
 func (x *SessionTrim) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[77]
+	mi := &file_fsm_logpb_log_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7221,7 +7368,7 @@ func (x *SessionTrim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionTrim.ProtoReflect.Descriptor instead.
 func (*SessionTrim) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{77}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *SessionTrim) GetClient() string {
@@ -7266,7 +7413,7 @@ type Message struct {
 
 func (x *Message) Reset() {
 	*x = Message{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[78]
+	mi := &file_fsm_logpb_log_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7278,7 +7425,7 @@ func (x *Message) String() string {
 func (*Message) ProtoMessage() {}
 
 func (x *Message) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[78]
+	mi := &file_fsm_logpb_log_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7291,7 +7438,7 @@ func (x *Message) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Message.ProtoReflect.Descriptor instead.
 func (*Message) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{78}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Message) GetTopic() string {
@@ -7416,14 +7563,15 @@ type Session struct {
 	NewClient bool   `protobuf:"varint,27,opt,name=new_client,json=newClient,proto3" json:"new_client,omitempty"`
 	Port      uint32 `protobuf:"varint,28,opt,name=port,proto3" json:"port,omitempty"` // Claim.port of the last connection
 	// From level 22, with new_client: the epoch of an earlier connection of the device, which counts in place of its own.
-	Arrival       uint64 `protobuf:"varint,29,opt,name=arrival,proto3" json:"arrival,omitempty"`
+	Arrival       uint64    `protobuf:"varint,29,opt,name=arrival,proto3" json:"arrival,omitempty"`
+	Deferral      *Deferral `protobuf:"bytes,40,opt,name=deferral,proto3" json:"deferral,omitempty"` // only for a deferred queue of a share group, from level 23
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[79]
+	mi := &file_fsm_logpb_log_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7435,7 +7583,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[79]
+	mi := &file_fsm_logpb_log_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7448,7 +7596,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{79}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Session) GetClient() string {
@@ -7661,6 +7809,13 @@ func (x *Session) GetArrival() uint64 {
 	return 0
 }
 
+func (x *Session) GetDeferral() *Deferral {
+	if x != nil {
+		return x.Deferral
+	}
+	return nil
+}
+
 // Former is the pending will of a connection that was taken over, until its node reports how it ended.
 type Former struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -7680,7 +7835,7 @@ type Former struct {
 
 func (x *Former) Reset() {
 	*x = Former{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[80]
+	mi := &file_fsm_logpb_log_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7692,7 +7847,7 @@ func (x *Former) String() string {
 func (*Former) ProtoMessage() {}
 
 func (x *Former) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[80]
+	mi := &file_fsm_logpb_log_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7705,7 +7860,7 @@ func (x *Former) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Former.ProtoReflect.Descriptor instead.
 func (*Former) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{80}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Former) GetClient() string {
@@ -7775,7 +7930,7 @@ type Span struct {
 
 func (x *Span) Reset() {
 	*x = Span{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[81]
+	mi := &file_fsm_logpb_log_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7787,7 +7942,7 @@ func (x *Span) String() string {
 func (*Span) ProtoMessage() {}
 
 func (x *Span) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[81]
+	mi := &file_fsm_logpb_log_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7800,7 +7955,7 @@ func (x *Span) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Span.ProtoReflect.Descriptor instead.
 func (*Span) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{81}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Span) GetFrom() uint64 {
@@ -7828,6 +7983,7 @@ type SessionSubscription struct {
 	// For a shared subscription: the client has unsubscribed, and has yet to acknowledge messages that it was given.
 	Leaving   bool      `protobuf:"varint,6,opt,name=leaving,proto3" json:"leaving,omitempty"`
 	Suspended bool      `protobuf:"varint,7,opt,name=suspended,proto3" json:"suspended,omitempty"` // see SessionProgress.suspend
+	Reader    *Reader   `protobuf:"bytes,8,opt,name=reader,proto3" json:"reader,omitempty"`        // for a shared subscription, from level 23
 	Playback  *Playback `protobuf:"bytes,130,opt,name=playback,proto3" json:"playback,omitempty"`
 	// For receipts: the position from which it has had its options, if since was set later.
 	Began         uint64 `protobuf:"varint,170,opt,name=began,proto3" json:"began,omitempty"`
@@ -7837,7 +7993,7 @@ type SessionSubscription struct {
 
 func (x *SessionSubscription) Reset() {
 	*x = SessionSubscription{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[82]
+	mi := &file_fsm_logpb_log_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7849,7 +8005,7 @@ func (x *SessionSubscription) String() string {
 func (*SessionSubscription) ProtoMessage() {}
 
 func (x *SessionSubscription) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[82]
+	mi := &file_fsm_logpb_log_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7862,7 +8018,7 @@ func (x *SessionSubscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionSubscription.ProtoReflect.Descriptor instead.
 func (*SessionSubscription) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{82}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *SessionSubscription) GetSubscription() *Subscription {
@@ -7914,6 +8070,13 @@ func (x *SessionSubscription) GetSuspended() bool {
 	return false
 }
 
+func (x *SessionSubscription) GetReader() *Reader {
+	if x != nil {
+		return x.Reader
+	}
+	return nil
+}
+
 func (x *SessionSubscription) GetPlayback() *Playback {
 	if x != nil {
 		return x.Playback
@@ -7941,7 +8104,7 @@ type Replay struct {
 
 func (x *Replay) Reset() {
 	*x = Replay{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[83]
+	mi := &file_fsm_logpb_log_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7953,7 +8116,7 @@ func (x *Replay) String() string {
 func (*Replay) ProtoMessage() {}
 
 func (x *Replay) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[83]
+	mi := &file_fsm_logpb_log_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7966,7 +8129,7 @@ func (x *Replay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replay.ProtoReflect.Descriptor instead.
 func (*Replay) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{83}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Replay) GetAt() uint64 {
@@ -8017,7 +8180,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[84]
+	mi := &file_fsm_logpb_log_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8029,7 +8192,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[84]
+	mi := &file_fsm_logpb_log_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8042,7 +8205,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{84}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *User) GetName() string {
@@ -8190,7 +8353,7 @@ type Password struct {
 
 func (x *Password) Reset() {
 	*x = Password{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[85]
+	mi := &file_fsm_logpb_log_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8202,7 +8365,7 @@ func (x *Password) String() string {
 func (*Password) ProtoMessage() {}
 
 func (x *Password) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[85]
+	mi := &file_fsm_logpb_log_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8215,7 +8378,7 @@ func (x *Password) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Password.ProtoReflect.Descriptor instead.
 func (*Password) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{85}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Password) GetHash() string {
@@ -8260,7 +8423,7 @@ type Ban struct {
 
 func (x *Ban) Reset() {
 	*x = Ban{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[86]
+	mi := &file_fsm_logpb_log_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8272,7 +8435,7 @@ func (x *Ban) String() string {
 func (*Ban) ProtoMessage() {}
 
 func (x *Ban) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[86]
+	mi := &file_fsm_logpb_log_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8285,7 +8448,7 @@ func (x *Ban) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ban.ProtoReflect.Descriptor instead.
 func (*Ban) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{86}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Ban) GetKind() string {
@@ -8346,7 +8509,7 @@ type Audit struct {
 
 func (x *Audit) Reset() {
 	*x = Audit{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[87]
+	mi := &file_fsm_logpb_log_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8358,7 +8521,7 @@ func (x *Audit) String() string {
 func (*Audit) ProtoMessage() {}
 
 func (x *Audit) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[87]
+	mi := &file_fsm_logpb_log_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8371,7 +8534,7 @@ func (x *Audit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Audit.ProtoReflect.Descriptor instead.
 func (*Audit) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{87}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Audit) GetPos() uint64 {
@@ -8429,7 +8592,7 @@ type AclVersion struct {
 
 func (x *AclVersion) Reset() {
 	*x = AclVersion{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[88]
+	mi := &file_fsm_logpb_log_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8441,7 +8604,7 @@ func (x *AclVersion) String() string {
 func (*AclVersion) ProtoMessage() {}
 
 func (x *AclVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[88]
+	mi := &file_fsm_logpb_log_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8454,7 +8617,7 @@ func (x *AclVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclVersion.ProtoReflect.Descriptor instead.
 func (*AclVersion) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{88}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *AclVersion) GetVersion() uint64 {
@@ -8496,7 +8659,7 @@ type AclChange struct {
 
 func (x *AclChange) Reset() {
 	*x = AclChange{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[89]
+	mi := &file_fsm_logpb_log_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8508,7 +8671,7 @@ func (x *AclChange) String() string {
 func (*AclChange) ProtoMessage() {}
 
 func (x *AclChange) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[89]
+	mi := &file_fsm_logpb_log_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8521,7 +8684,7 @@ func (x *AclChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclChange.ProtoReflect.Descriptor instead.
 func (*AclChange) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{89}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *AclChange) GetSubject() string {
@@ -8555,7 +8718,7 @@ type Acl struct {
 
 func (x *Acl) Reset() {
 	*x = Acl{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[90]
+	mi := &file_fsm_logpb_log_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8567,7 +8730,7 @@ func (x *Acl) String() string {
 func (*Acl) ProtoMessage() {}
 
 func (x *Acl) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[90]
+	mi := &file_fsm_logpb_log_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8580,7 +8743,7 @@ func (x *Acl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acl.ProtoReflect.Descriptor instead.
 func (*Acl) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{90}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Acl) GetSubject() string {
@@ -8613,7 +8776,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[91]
+	mi := &file_fsm_logpb_log_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8625,7 +8788,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[91]
+	mi := &file_fsm_logpb_log_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8638,7 +8801,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{91}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Token) GetId() string {
@@ -8713,7 +8876,7 @@ type ApiToken struct {
 
 func (x *ApiToken) Reset() {
 	*x = ApiToken{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[92]
+	mi := &file_fsm_logpb_log_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8725,7 +8888,7 @@ func (x *ApiToken) String() string {
 func (*ApiToken) ProtoMessage() {}
 
 func (x *ApiToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[92]
+	mi := &file_fsm_logpb_log_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8738,7 +8901,7 @@ func (x *ApiToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiToken.ProtoReflect.Descriptor instead.
 func (*ApiToken) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{92}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ApiToken) GetId() string {
@@ -8823,7 +8986,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[93]
+	mi := &file_fsm_logpb_log_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8835,7 +8998,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[93]
+	mi := &file_fsm_logpb_log_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8848,7 +9011,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{93}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Member) GetNode() string {
@@ -8979,7 +9142,7 @@ type Cert struct {
 
 func (x *Cert) Reset() {
 	*x = Cert{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[94]
+	mi := &file_fsm_logpb_log_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8991,7 +9154,7 @@ func (x *Cert) String() string {
 func (*Cert) ProtoMessage() {}
 
 func (x *Cert) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[94]
+	mi := &file_fsm_logpb_log_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9004,7 +9167,7 @@ func (x *Cert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cert.ProtoReflect.Descriptor instead.
 func (*Cert) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{94}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Cert) GetSerial() string {
@@ -9075,7 +9238,7 @@ type NameRevocation struct {
 
 func (x *NameRevocation) Reset() {
 	*x = NameRevocation{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[95]
+	mi := &file_fsm_logpb_log_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9087,7 +9250,7 @@ func (x *NameRevocation) String() string {
 func (*NameRevocation) ProtoMessage() {}
 
 func (x *NameRevocation) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[95]
+	mi := &file_fsm_logpb_log_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9100,7 +9263,7 @@ func (x *NameRevocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameRevocation.ProtoReflect.Descriptor instead.
 func (*NameRevocation) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{95}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *NameRevocation) GetAt() int64 {
@@ -9133,7 +9296,7 @@ type Connector struct {
 
 func (x *Connector) Reset() {
 	*x = Connector{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[96]
+	mi := &file_fsm_logpb_log_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9145,7 +9308,7 @@ func (x *Connector) String() string {
 func (*Connector) ProtoMessage() {}
 
 func (x *Connector) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[96]
+	mi := &file_fsm_logpb_log_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9158,7 +9321,7 @@ func (x *Connector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Connector.ProtoReflect.Descriptor instead.
 func (*Connector) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{96}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Connector) GetPut() *ConnectorPut {
@@ -9220,7 +9383,7 @@ type FormerSpec struct {
 
 func (x *FormerSpec) Reset() {
 	*x = FormerSpec{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[97]
+	mi := &file_fsm_logpb_log_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9232,7 +9395,7 @@ func (x *FormerSpec) String() string {
 func (*FormerSpec) ProtoMessage() {}
 
 func (x *FormerSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[97]
+	mi := &file_fsm_logpb_log_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9245,7 +9408,7 @@ func (x *FormerSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerSpec.ProtoReflect.Descriptor instead.
 func (*FormerSpec) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{97}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *FormerSpec) GetSpec() []byte {
@@ -9289,7 +9452,7 @@ type Ledger struct {
 
 func (x *Ledger) Reset() {
 	*x = Ledger{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[98]
+	mi := &file_fsm_logpb_log_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9301,7 +9464,7 @@ func (x *Ledger) String() string {
 func (*Ledger) ProtoMessage() {}
 
 func (x *Ledger) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[98]
+	mi := &file_fsm_logpb_log_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9314,7 +9477,7 @@ func (x *Ledger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ledger.ProtoReflect.Descriptor instead.
 func (*Ledger) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{98}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Ledger) GetFrom() uint64 {
@@ -9632,18 +9795,28 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x13retain_as_published\x18\x04 \x01(\bR\x11retainAsPublished\x12'\n" +
 	"\x0fretain_handling\x18\x05 \x01(\rR\x0eretainHandling\x12\x0e\n" +
 	"\x02id\x18\x06 \x01(\rR\x02id\x121\n" +
-	"\x05start\x18\x82\x01 \x01(\v2\x1a.mqcluster.log.v1.PlaybackR\x05start\"\x7f\n" +
+	"\x05start\x18\x82\x01 \x01(\v2\x1a.mqcluster.log.v1.PlaybackR\x05start\"\xb1\x01\n" +
 	"\tSubscribe\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12D\n" +
-	"\rsubscriptions\x18\x03 \x03(\v2\x1e.mqcluster.log.v1.SubscriptionR\rsubscriptions\"U\n" +
+	"\rsubscriptions\x18\x03 \x03(\v2\x1e.mqcluster.log.v1.SubscriptionR\rsubscriptions\x120\n" +
+	"\x06reader\x18\x04 \x01(\v2\x18.mqcluster.log.v1.ReaderR\x06reader\"\x92\x01\n" +
+	"\x06Reader\x12\x12\n" +
+	"\x04user\x18\x01 \x01(\tR\x04user\x120\n" +
+	"\x06bearer\x18\x02 \x01(\v2\x18.mqcluster.log.v1.BearerR\x06bearer\x12\x1d\n" +
+	"\n" +
+	"max_packet\x18\x03 \x01(\rR\tmaxPacket\x12#\n" +
+	"\rtopic_aliases\x18\x04 \x01(\bR\ftopicAliases\"<\n" +
+	"\bDeferral\x12\x16\n" +
+	"\x06denied\x18\x01 \x03(\x06R\x06denied\x12\x18\n" +
+	"\aawaited\x18\x02 \x03(\x06R\aawaited\"U\n" +
 	"\vUnsubscribe\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x18\n" +
 	"\afilters\x18\x03 \x03(\tR\afilters\"h\n" +
 	"\bProgress\x12=\n" +
 	"\bsessions\x18\x01 \x03(\v2!.mqcluster.log.v1.SessionProgressR\bsessions\x12\x1d\n" +
-	"\trecovered\x18\xaa\x01 \x01(\bR\trecovered\"\xff\x03\n" +
+	"\trecovered\x18\xaa\x01 \x01(\bR\trecovered\"\xb1\x04\n" +
 	"\x0fSessionProgress\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x16\n" +
@@ -9659,7 +9832,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x04note\x18\xab\x01 \x01(\v2\x1d.mqcluster.log.v1.ReceiptNoteR\x04note\x12\x1a\n" +
 	"\bprefetch\x18\n" +
 	" \x01(\rR\bprefetch\x12\x19\n" +
-	"\blast_job\x18\v \x01(\x04R\alastJob\"\\\n" +
+	"\blast_job\x18\v \x01(\x04R\alastJob\x120\n" +
+	"\x06reader\x18\f \x01(\v2\x18.mqcluster.log.v1.ReaderR\x06reader\"\\\n" +
 	"\bReplayed\x12\x16\n" +
 	"\x06filter\x18\x01 \x01(\tR\x06filter\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x04R\x02at\x12\x14\n" +
@@ -9885,7 +10059,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\x03 \x01(\x04R\x02to\x12\x14\n" +
-	"\x05retry\x18\x04 \x01(\bR\x05retry\"\xa9\x02\n" +
+	"\x05retry\x18\x04 \x01(\bR\x05retry\"\xbf\x02\n" +
 	"\aFailure\x12\x1a\n" +
 	"\battempts\x18\x01 \x01(\rR\battempts\x12\x1c\n" +
 	"\tconfirmed\x18\x02 \x01(\rR\tconfirmed\x12\x0e\n" +
@@ -9899,7 +10073,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\valone_until\x18\n" +
 	" \x01(\x03R\n" +
 	"aloneUntil\x12 \n" +
-	"\vdisconnects\x18\v \x01(\rR\vdisconnects\"$\n" +
+	"\vdisconnects\x18\v \x01(\rR\vdisconnects\x12\x14\n" +
+	"\x05cause\x18\f \x01(\tR\x05cause\"$\n" +
 	"\n" +
 	"SessionEnd\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\"T\n" +
@@ -10048,7 +10223,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\areceipt\x18\n" +
 	" \x01(\x04R\areceipt\x12\x1a\n" +
 	"\bdeadline\x18\v \x01(\x03R\bdeadline\x123\n" +
-	"\afailure\x18\f \x01(\v2\x19.mqcluster.log.v1.FailureR\afailure\"\xde\a\n" +
+	"\afailure\x18\f \x01(\v2\x19.mqcluster.log.v1.FailureR\afailure\"\x96\b\n" +
 	"\aSession\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x14\n" +
@@ -10084,7 +10259,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\n" +
 	"new_client\x18\x1b \x01(\bR\tnewClient\x12\x12\n" +
 	"\x04port\x18\x1c \x01(\rR\x04port\x12\x18\n" +
-	"\aarrival\x18\x1d \x01(\x04R\aarrival\"\xe5\x01\n" +
+	"\aarrival\x18\x1d \x01(\x04R\aarrival\x126\n" +
+	"\bdeferral\x18( \x01(\v2\x1a.mqcluster.log.v1.DeferralR\bdeferral\"\xe5\x01\n" +
 	"\x06Former\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x14\n" +
@@ -10096,7 +10272,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\bforgiven\x18\b \x01(\bR\bforgiven\"*\n" +
 	"\x04Span\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
-	"\x02to\x18\x02 \x01(\x04R\x02to\"\xdc\x02\n" +
+	"\x02to\x18\x02 \x01(\x04R\x02to\"\x8e\x03\n" +
 	"\x13SessionSubscription\x12B\n" +
 	"\fsubscription\x18\x01 \x01(\v2\x1e.mqcluster.log.v1.SubscriptionR\fsubscription\x12\x1b\n" +
 	"\tfilter_id\x18\x02 \x01(\x04R\bfilterId\x12\x14\n" +
@@ -10104,7 +10280,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x06replay\x18\x04 \x01(\v2\x18.mqcluster.log.v1.ReplayR\x06replay\x12\x14\n" +
 	"\x05waits\x18\x05 \x01(\bR\x05waits\x12\x18\n" +
 	"\aleaving\x18\x06 \x01(\bR\aleaving\x12\x1c\n" +
-	"\tsuspended\x18\a \x01(\bR\tsuspended\x127\n" +
+	"\tsuspended\x18\a \x01(\bR\tsuspended\x120\n" +
+	"\x06reader\x18\b \x01(\v2\x18.mqcluster.log.v1.ReaderR\x06reader\x127\n" +
 	"\bplayback\x18\x82\x01 \x01(\v2\x1a.mqcluster.log.v1.PlaybackR\bplayback\x12\x15\n" +
 	"\x05began\x18\xaa\x01 \x01(\x04R\x05began\".\n" +
 	"\x06Replay\x12\x0e\n" +
@@ -10271,7 +10448,7 @@ func file_fsm_logpb_log_proto_rawDescGZIP() []byte {
 	return file_fsm_logpb_log_proto_rawDescData
 }
 
-var file_fsm_logpb_log_proto_msgTypes = make([]protoimpl.MessageInfo, 101)
+var file_fsm_logpb_log_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
 var file_fsm_logpb_log_proto_goTypes = []any{
 	(*Entry)(nil),               // 0: mqcluster.log.v1.Entry
 	(*Packs)(nil),               // 1: mqcluster.log.v1.Packs
@@ -10289,119 +10466,121 @@ var file_fsm_logpb_log_proto_goTypes = []any{
 	(*Inflight)(nil),            // 13: mqcluster.log.v1.Inflight
 	(*Subscription)(nil),        // 14: mqcluster.log.v1.Subscription
 	(*Subscribe)(nil),           // 15: mqcluster.log.v1.Subscribe
-	(*Unsubscribe)(nil),         // 16: mqcluster.log.v1.Unsubscribe
-	(*Progress)(nil),            // 17: mqcluster.log.v1.Progress
-	(*SessionProgress)(nil),     // 18: mqcluster.log.v1.SessionProgress
-	(*Replayed)(nil),            // 19: mqcluster.log.v1.Replayed
-	(*Rel)(nil),                 // 20: mqcluster.log.v1.Rel
-	(*Outbound)(nil),            // 21: mqcluster.log.v1.Outbound
-	(*Out)(nil),                 // 22: mqcluster.log.v1.Out
-	(*UserPut)(nil),             // 23: mqcluster.log.v1.UserPut
-	(*Quota)(nil),               // 24: mqcluster.log.v1.Quota
-	(*UserLearn)(nil),           // 25: mqcluster.log.v1.UserLearn
-	(*Origin)(nil),              // 26: mqcluster.log.v1.Origin
-	(*Enrol)(nil),               // 27: mqcluster.log.v1.Enrol
-	(*Enrolment)(nil),           // 28: mqcluster.log.v1.Enrolment
-	(*UserRemove)(nil),          // 29: mqcluster.log.v1.UserRemove
-	(*Rule)(nil),                // 30: mqcluster.log.v1.Rule
-	(*AclPut)(nil),              // 31: mqcluster.log.v1.AclPut
-	(*AclReplace)(nil),          // 32: mqcluster.log.v1.AclReplace
-	(*Apply)(nil),               // 33: mqcluster.log.v1.Apply
-	(*ApplyState)(nil),          // 34: mqcluster.log.v1.ApplyState
-	(*OwnerVersion)(nil),        // 35: mqcluster.log.v1.OwnerVersion
-	(*AppliedFile)(nil),         // 36: mqcluster.log.v1.AppliedFile
-	(*ObjectChange)(nil),        // 37: mqcluster.log.v1.ObjectChange
-	(*By)(nil),                  // 38: mqcluster.log.v1.By
-	(*AuditPut)(nil),            // 39: mqcluster.log.v1.AuditPut
-	(*BanPut)(nil),              // 40: mqcluster.log.v1.BanPut
-	(*BanRemove)(nil),           // 41: mqcluster.log.v1.BanRemove
-	(*SecretPut)(nil),           // 42: mqcluster.log.v1.SecretPut
-	(*TokenPut)(nil),            // 43: mqcluster.log.v1.TokenPut
-	(*TokenSpend)(nil),          // 44: mqcluster.log.v1.TokenSpend
-	(*TokenRevoke)(nil),         // 45: mqcluster.log.v1.TokenRevoke
-	(*MemberPut)(nil),           // 46: mqcluster.log.v1.MemberPut
-	(*MemberPlace)(nil),         // 47: mqcluster.log.v1.MemberPlace
-	(*MemberEndpoint)(nil),      // 48: mqcluster.log.v1.MemberEndpoint
-	(*MemberRemove)(nil),        // 49: mqcluster.log.v1.MemberRemove
-	(*CertPut)(nil),             // 50: mqcluster.log.v1.CertPut
-	(*CertRevoke)(nil),          // 51: mqcluster.log.v1.CertRevoke
-	(*Resume)(nil),              // 52: mqcluster.log.v1.Resume
-	(*SettingPut)(nil),          // 53: mqcluster.log.v1.SettingPut
-	(*SharePut)(nil),            // 54: mqcluster.log.v1.SharePut
-	(*ShareReturn)(nil),         // 55: mqcluster.log.v1.ShareReturn
-	(*ShareSettle)(nil),         // 56: mqcluster.log.v1.ShareSettle
-	(*Failure)(nil),             // 57: mqcluster.log.v1.Failure
-	(*SessionEnd)(nil),          // 58: mqcluster.log.v1.SessionEnd
-	(*SessionsEnd)(nil),         // 59: mqcluster.log.v1.SessionsEnd
-	(*RetainedDelete)(nil),      // 60: mqcluster.log.v1.RetainedDelete
-	(*RetainedVersion)(nil),     // 61: mqcluster.log.v1.RetainedVersion
-	(*SessionPut)(nil),          // 62: mqcluster.log.v1.SessionPut
-	(*Deposit)(nil),             // 63: mqcluster.log.v1.Deposit
-	(*ApiTokenPut)(nil),         // 64: mqcluster.log.v1.ApiTokenPut
-	(*ApiTokenRemove)(nil),      // 65: mqcluster.log.v1.ApiTokenRemove
-	(*Login)(nil),               // 66: mqcluster.log.v1.Login
-	(*LoginRenew)(nil),          // 67: mqcluster.log.v1.LoginRenew
-	(*AdminPublish)(nil),        // 68: mqcluster.log.v1.AdminPublish
-	(*ConnectorPut)(nil),        // 69: mqcluster.log.v1.ConnectorPut
-	(*ConnectorRemove)(nil),     // 70: mqcluster.log.v1.ConnectorRemove
-	(*ConnectorNote)(nil),       // 71: mqcluster.log.v1.ConnectorNote
-	(*Settlement)(nil),          // 72: mqcluster.log.v1.Settlement
-	(*Rejection)(nil),           // 73: mqcluster.log.v1.Rejection
-	(*Retry)(nil),               // 74: mqcluster.log.v1.Retry
-	(*Remote)(nil),              // 75: mqcluster.log.v1.Remote
-	(*Trim)(nil),                // 76: mqcluster.log.v1.Trim
-	(*SessionTrim)(nil),         // 77: mqcluster.log.v1.SessionTrim
-	(*Message)(nil),             // 78: mqcluster.log.v1.Message
-	(*Session)(nil),             // 79: mqcluster.log.v1.Session
-	(*Former)(nil),              // 80: mqcluster.log.v1.Former
-	(*Span)(nil),                // 81: mqcluster.log.v1.Span
-	(*SessionSubscription)(nil), // 82: mqcluster.log.v1.SessionSubscription
-	(*Replay)(nil),              // 83: mqcluster.log.v1.Replay
-	(*User)(nil),                // 84: mqcluster.log.v1.User
-	(*Password)(nil),            // 85: mqcluster.log.v1.Password
-	(*Ban)(nil),                 // 86: mqcluster.log.v1.Ban
-	(*Audit)(nil),               // 87: mqcluster.log.v1.Audit
-	(*AclVersion)(nil),          // 88: mqcluster.log.v1.AclVersion
-	(*AclChange)(nil),           // 89: mqcluster.log.v1.AclChange
-	(*Acl)(nil),                 // 90: mqcluster.log.v1.Acl
-	(*Token)(nil),               // 91: mqcluster.log.v1.Token
-	(*ApiToken)(nil),            // 92: mqcluster.log.v1.ApiToken
-	(*Member)(nil),              // 93: mqcluster.log.v1.Member
-	(*Cert)(nil),                // 94: mqcluster.log.v1.Cert
-	(*NameRevocation)(nil),      // 95: mqcluster.log.v1.NameRevocation
-	(*Connector)(nil),           // 96: mqcluster.log.v1.Connector
-	(*FormerSpec)(nil),          // 97: mqcluster.log.v1.FormerSpec
-	(*Ledger)(nil),              // 98: mqcluster.log.v1.Ledger
-	nil,                         // 99: mqcluster.log.v1.AuditPut.ArgsEntry
-	nil,                         // 100: mqcluster.log.v1.Audit.ArgsEntry
-	(*DelayedPut)(nil),          // 101: mqcluster.log.v1.DelayedPut
-	(*DelayedCancel)(nil),       // 102: mqcluster.log.v1.DelayedCancel
-	(*DelayedPublish)(nil),      // 103: mqcluster.log.v1.DelayedPublish
-	(*HistoryPut)(nil),          // 104: mqcluster.log.v1.HistoryPut
-	(*HistoryRemove)(nil),       // 105: mqcluster.log.v1.HistoryRemove
-	(*HistorySeal)(nil),         // 106: mqcluster.log.v1.HistorySeal
-	(*HistoryTrim)(nil),         // 107: mqcluster.log.v1.HistoryTrim
-	(*HistoryGap)(nil),          // 108: mqcluster.log.v1.HistoryGap
-	(*HistoryForget)(nil),       // 109: mqcluster.log.v1.HistoryForget
-	(*DeviceForget)(nil),        // 110: mqcluster.log.v1.DeviceForget
-	(*DeviceKeep)(nil),          // 111: mqcluster.log.v1.DeviceKeep
-	(*AlarmPut)(nil),            // 112: mqcluster.log.v1.AlarmPut
-	(*AlarmAck)(nil),            // 113: mqcluster.log.v1.AlarmAck
-	(*AlarmNotified)(nil),       // 114: mqcluster.log.v1.AlarmNotified
-	(*AlarmOptionsEdit)(nil),    // 115: mqcluster.log.v1.AlarmOptionsEdit
-	(*TenantPut)(nil),           // 116: mqcluster.log.v1.TenantPut
-	(*TenantSuspend)(nil),       // 117: mqcluster.log.v1.TenantSuspend
-	(*TenantRemove)(nil),        // 118: mqcluster.log.v1.TenantRemove
-	(*TenantMove)(nil),          // 119: mqcluster.log.v1.TenantMove
-	(*TenantUsage)(nil),         // 120: mqcluster.log.v1.TenantUsage
-	(*PresentedCert)(nil),       // 121: mqcluster.log.v1.PresentedCert
-	(*PlaybackProgress)(nil),    // 122: mqcluster.log.v1.PlaybackProgress
-	(*ReceiptReport)(nil),       // 123: mqcluster.log.v1.ReceiptReport
-	(*Playback)(nil),            // 124: mqcluster.log.v1.Playback
-	(*ReceiptNote)(nil),         // 125: mqcluster.log.v1.ReceiptNote
-	(*Alarm)(nil),               // 126: mqcluster.log.v1.Alarm
-	(*Backfill)(nil),            // 127: mqcluster.log.v1.Backfill
-	(*ReceiptConnection)(nil),   // 128: mqcluster.log.v1.ReceiptConnection
+	(*Reader)(nil),              // 16: mqcluster.log.v1.Reader
+	(*Deferral)(nil),            // 17: mqcluster.log.v1.Deferral
+	(*Unsubscribe)(nil),         // 18: mqcluster.log.v1.Unsubscribe
+	(*Progress)(nil),            // 19: mqcluster.log.v1.Progress
+	(*SessionProgress)(nil),     // 20: mqcluster.log.v1.SessionProgress
+	(*Replayed)(nil),            // 21: mqcluster.log.v1.Replayed
+	(*Rel)(nil),                 // 22: mqcluster.log.v1.Rel
+	(*Outbound)(nil),            // 23: mqcluster.log.v1.Outbound
+	(*Out)(nil),                 // 24: mqcluster.log.v1.Out
+	(*UserPut)(nil),             // 25: mqcluster.log.v1.UserPut
+	(*Quota)(nil),               // 26: mqcluster.log.v1.Quota
+	(*UserLearn)(nil),           // 27: mqcluster.log.v1.UserLearn
+	(*Origin)(nil),              // 28: mqcluster.log.v1.Origin
+	(*Enrol)(nil),               // 29: mqcluster.log.v1.Enrol
+	(*Enrolment)(nil),           // 30: mqcluster.log.v1.Enrolment
+	(*UserRemove)(nil),          // 31: mqcluster.log.v1.UserRemove
+	(*Rule)(nil),                // 32: mqcluster.log.v1.Rule
+	(*AclPut)(nil),              // 33: mqcluster.log.v1.AclPut
+	(*AclReplace)(nil),          // 34: mqcluster.log.v1.AclReplace
+	(*Apply)(nil),               // 35: mqcluster.log.v1.Apply
+	(*ApplyState)(nil),          // 36: mqcluster.log.v1.ApplyState
+	(*OwnerVersion)(nil),        // 37: mqcluster.log.v1.OwnerVersion
+	(*AppliedFile)(nil),         // 38: mqcluster.log.v1.AppliedFile
+	(*ObjectChange)(nil),        // 39: mqcluster.log.v1.ObjectChange
+	(*By)(nil),                  // 40: mqcluster.log.v1.By
+	(*AuditPut)(nil),            // 41: mqcluster.log.v1.AuditPut
+	(*BanPut)(nil),              // 42: mqcluster.log.v1.BanPut
+	(*BanRemove)(nil),           // 43: mqcluster.log.v1.BanRemove
+	(*SecretPut)(nil),           // 44: mqcluster.log.v1.SecretPut
+	(*TokenPut)(nil),            // 45: mqcluster.log.v1.TokenPut
+	(*TokenSpend)(nil),          // 46: mqcluster.log.v1.TokenSpend
+	(*TokenRevoke)(nil),         // 47: mqcluster.log.v1.TokenRevoke
+	(*MemberPut)(nil),           // 48: mqcluster.log.v1.MemberPut
+	(*MemberPlace)(nil),         // 49: mqcluster.log.v1.MemberPlace
+	(*MemberEndpoint)(nil),      // 50: mqcluster.log.v1.MemberEndpoint
+	(*MemberRemove)(nil),        // 51: mqcluster.log.v1.MemberRemove
+	(*CertPut)(nil),             // 52: mqcluster.log.v1.CertPut
+	(*CertRevoke)(nil),          // 53: mqcluster.log.v1.CertRevoke
+	(*Resume)(nil),              // 54: mqcluster.log.v1.Resume
+	(*SettingPut)(nil),          // 55: mqcluster.log.v1.SettingPut
+	(*SharePut)(nil),            // 56: mqcluster.log.v1.SharePut
+	(*ShareReturn)(nil),         // 57: mqcluster.log.v1.ShareReturn
+	(*ShareSettle)(nil),         // 58: mqcluster.log.v1.ShareSettle
+	(*Failure)(nil),             // 59: mqcluster.log.v1.Failure
+	(*SessionEnd)(nil),          // 60: mqcluster.log.v1.SessionEnd
+	(*SessionsEnd)(nil),         // 61: mqcluster.log.v1.SessionsEnd
+	(*RetainedDelete)(nil),      // 62: mqcluster.log.v1.RetainedDelete
+	(*RetainedVersion)(nil),     // 63: mqcluster.log.v1.RetainedVersion
+	(*SessionPut)(nil),          // 64: mqcluster.log.v1.SessionPut
+	(*Deposit)(nil),             // 65: mqcluster.log.v1.Deposit
+	(*ApiTokenPut)(nil),         // 66: mqcluster.log.v1.ApiTokenPut
+	(*ApiTokenRemove)(nil),      // 67: mqcluster.log.v1.ApiTokenRemove
+	(*Login)(nil),               // 68: mqcluster.log.v1.Login
+	(*LoginRenew)(nil),          // 69: mqcluster.log.v1.LoginRenew
+	(*AdminPublish)(nil),        // 70: mqcluster.log.v1.AdminPublish
+	(*ConnectorPut)(nil),        // 71: mqcluster.log.v1.ConnectorPut
+	(*ConnectorRemove)(nil),     // 72: mqcluster.log.v1.ConnectorRemove
+	(*ConnectorNote)(nil),       // 73: mqcluster.log.v1.ConnectorNote
+	(*Settlement)(nil),          // 74: mqcluster.log.v1.Settlement
+	(*Rejection)(nil),           // 75: mqcluster.log.v1.Rejection
+	(*Retry)(nil),               // 76: mqcluster.log.v1.Retry
+	(*Remote)(nil),              // 77: mqcluster.log.v1.Remote
+	(*Trim)(nil),                // 78: mqcluster.log.v1.Trim
+	(*SessionTrim)(nil),         // 79: mqcluster.log.v1.SessionTrim
+	(*Message)(nil),             // 80: mqcluster.log.v1.Message
+	(*Session)(nil),             // 81: mqcluster.log.v1.Session
+	(*Former)(nil),              // 82: mqcluster.log.v1.Former
+	(*Span)(nil),                // 83: mqcluster.log.v1.Span
+	(*SessionSubscription)(nil), // 84: mqcluster.log.v1.SessionSubscription
+	(*Replay)(nil),              // 85: mqcluster.log.v1.Replay
+	(*User)(nil),                // 86: mqcluster.log.v1.User
+	(*Password)(nil),            // 87: mqcluster.log.v1.Password
+	(*Ban)(nil),                 // 88: mqcluster.log.v1.Ban
+	(*Audit)(nil),               // 89: mqcluster.log.v1.Audit
+	(*AclVersion)(nil),          // 90: mqcluster.log.v1.AclVersion
+	(*AclChange)(nil),           // 91: mqcluster.log.v1.AclChange
+	(*Acl)(nil),                 // 92: mqcluster.log.v1.Acl
+	(*Token)(nil),               // 93: mqcluster.log.v1.Token
+	(*ApiToken)(nil),            // 94: mqcluster.log.v1.ApiToken
+	(*Member)(nil),              // 95: mqcluster.log.v1.Member
+	(*Cert)(nil),                // 96: mqcluster.log.v1.Cert
+	(*NameRevocation)(nil),      // 97: mqcluster.log.v1.NameRevocation
+	(*Connector)(nil),           // 98: mqcluster.log.v1.Connector
+	(*FormerSpec)(nil),          // 99: mqcluster.log.v1.FormerSpec
+	(*Ledger)(nil),              // 100: mqcluster.log.v1.Ledger
+	nil,                         // 101: mqcluster.log.v1.AuditPut.ArgsEntry
+	nil,                         // 102: mqcluster.log.v1.Audit.ArgsEntry
+	(*DelayedPut)(nil),          // 103: mqcluster.log.v1.DelayedPut
+	(*DelayedCancel)(nil),       // 104: mqcluster.log.v1.DelayedCancel
+	(*DelayedPublish)(nil),      // 105: mqcluster.log.v1.DelayedPublish
+	(*HistoryPut)(nil),          // 106: mqcluster.log.v1.HistoryPut
+	(*HistoryRemove)(nil),       // 107: mqcluster.log.v1.HistoryRemove
+	(*HistorySeal)(nil),         // 108: mqcluster.log.v1.HistorySeal
+	(*HistoryTrim)(nil),         // 109: mqcluster.log.v1.HistoryTrim
+	(*HistoryGap)(nil),          // 110: mqcluster.log.v1.HistoryGap
+	(*HistoryForget)(nil),       // 111: mqcluster.log.v1.HistoryForget
+	(*DeviceForget)(nil),        // 112: mqcluster.log.v1.DeviceForget
+	(*DeviceKeep)(nil),          // 113: mqcluster.log.v1.DeviceKeep
+	(*AlarmPut)(nil),            // 114: mqcluster.log.v1.AlarmPut
+	(*AlarmAck)(nil),            // 115: mqcluster.log.v1.AlarmAck
+	(*AlarmNotified)(nil),       // 116: mqcluster.log.v1.AlarmNotified
+	(*AlarmOptionsEdit)(nil),    // 117: mqcluster.log.v1.AlarmOptionsEdit
+	(*TenantPut)(nil),           // 118: mqcluster.log.v1.TenantPut
+	(*TenantSuspend)(nil),       // 119: mqcluster.log.v1.TenantSuspend
+	(*TenantRemove)(nil),        // 120: mqcluster.log.v1.TenantRemove
+	(*TenantMove)(nil),          // 121: mqcluster.log.v1.TenantMove
+	(*TenantUsage)(nil),         // 122: mqcluster.log.v1.TenantUsage
+	(*PresentedCert)(nil),       // 123: mqcluster.log.v1.PresentedCert
+	(*PlaybackProgress)(nil),    // 124: mqcluster.log.v1.PlaybackProgress
+	(*ReceiptReport)(nil),       // 125: mqcluster.log.v1.ReceiptReport
+	(*Playback)(nil),            // 126: mqcluster.log.v1.Playback
+	(*ReceiptNote)(nil),         // 127: mqcluster.log.v1.ReceiptNote
+	(*Alarm)(nil),               // 128: mqcluster.log.v1.Alarm
+	(*Backfill)(nil),            // 129: mqcluster.log.v1.Backfill
+	(*ReceiptConnection)(nil),   // 130: mqcluster.log.v1.ReceiptConnection
 }
 var file_fsm_logpb_log_proto_depIdxs = []int32{
 	2,   // 0: mqcluster.log.v1.Entry.pack:type_name -> mqcluster.log.v1.Pack
@@ -10415,148 +10594,153 @@ var file_fsm_logpb_log_proto_depIdxs = []int32{
 	11,  // 8: mqcluster.log.v1.Item.claim:type_name -> mqcluster.log.v1.Claim
 	12,  // 9: mqcluster.log.v1.Item.release:type_name -> mqcluster.log.v1.Release
 	15,  // 10: mqcluster.log.v1.Item.subscribe:type_name -> mqcluster.log.v1.Subscribe
-	16,  // 11: mqcluster.log.v1.Item.unsubscribe:type_name -> mqcluster.log.v1.Unsubscribe
-	17,  // 12: mqcluster.log.v1.Item.progress:type_name -> mqcluster.log.v1.Progress
-	20,  // 13: mqcluster.log.v1.Item.rel:type_name -> mqcluster.log.v1.Rel
-	21,  // 14: mqcluster.log.v1.Item.outbound:type_name -> mqcluster.log.v1.Outbound
-	55,  // 15: mqcluster.log.v1.Item.share_return:type_name -> mqcluster.log.v1.ShareReturn
-	23,  // 16: mqcluster.log.v1.Item.user_put:type_name -> mqcluster.log.v1.UserPut
-	29,  // 17: mqcluster.log.v1.Item.user_remove:type_name -> mqcluster.log.v1.UserRemove
-	31,  // 18: mqcluster.log.v1.Item.acl_put:type_name -> mqcluster.log.v1.AclPut
-	43,  // 19: mqcluster.log.v1.Item.token_put:type_name -> mqcluster.log.v1.TokenPut
-	44,  // 20: mqcluster.log.v1.Item.token_spend:type_name -> mqcluster.log.v1.TokenSpend
-	45,  // 21: mqcluster.log.v1.Item.token_revoke:type_name -> mqcluster.log.v1.TokenRevoke
-	46,  // 22: mqcluster.log.v1.Item.member_put:type_name -> mqcluster.log.v1.MemberPut
-	49,  // 23: mqcluster.log.v1.Item.member_remove:type_name -> mqcluster.log.v1.MemberRemove
-	47,  // 24: mqcluster.log.v1.Item.member_place:type_name -> mqcluster.log.v1.MemberPlace
-	48,  // 25: mqcluster.log.v1.Item.member_endpoint:type_name -> mqcluster.log.v1.MemberEndpoint
-	50,  // 26: mqcluster.log.v1.Item.cert_put:type_name -> mqcluster.log.v1.CertPut
-	53,  // 27: mqcluster.log.v1.Item.setting_put:type_name -> mqcluster.log.v1.SettingPut
-	58,  // 28: mqcluster.log.v1.Item.session_end:type_name -> mqcluster.log.v1.SessionEnd
-	76,  // 29: mqcluster.log.v1.Item.trim:type_name -> mqcluster.log.v1.Trim
-	62,  // 30: mqcluster.log.v1.Item.session_put:type_name -> mqcluster.log.v1.SessionPut
-	59,  // 31: mqcluster.log.v1.Item.sessions_end:type_name -> mqcluster.log.v1.SessionsEnd
-	60,  // 32: mqcluster.log.v1.Item.retained_delete:type_name -> mqcluster.log.v1.RetainedDelete
-	40,  // 33: mqcluster.log.v1.Item.ban_put:type_name -> mqcluster.log.v1.BanPut
-	41,  // 34: mqcluster.log.v1.Item.ban_remove:type_name -> mqcluster.log.v1.BanRemove
-	39,  // 35: mqcluster.log.v1.Item.audit_put:type_name -> mqcluster.log.v1.AuditPut
-	32,  // 36: mqcluster.log.v1.Item.acl_replace:type_name -> mqcluster.log.v1.AclReplace
-	42,  // 37: mqcluster.log.v1.Item.secret_put:type_name -> mqcluster.log.v1.SecretPut
-	64,  // 38: mqcluster.log.v1.Item.api_token_put:type_name -> mqcluster.log.v1.ApiTokenPut
-	65,  // 39: mqcluster.log.v1.Item.api_token_remove:type_name -> mqcluster.log.v1.ApiTokenRemove
-	68,  // 40: mqcluster.log.v1.Item.admin_publish:type_name -> mqcluster.log.v1.AdminPublish
-	69,  // 41: mqcluster.log.v1.Item.connector_put:type_name -> mqcluster.log.v1.ConnectorPut
-	70,  // 42: mqcluster.log.v1.Item.connector_remove:type_name -> mqcluster.log.v1.ConnectorRemove
-	71,  // 43: mqcluster.log.v1.Item.connector_note:type_name -> mqcluster.log.v1.ConnectorNote
-	25,  // 44: mqcluster.log.v1.Item.user_learn:type_name -> mqcluster.log.v1.UserLearn
-	27,  // 45: mqcluster.log.v1.Item.enrol:type_name -> mqcluster.log.v1.Enrol
-	51,  // 46: mqcluster.log.v1.Item.cert_revoke:type_name -> mqcluster.log.v1.CertRevoke
-	33,  // 47: mqcluster.log.v1.Item.apply:type_name -> mqcluster.log.v1.Apply
-	52,  // 48: mqcluster.log.v1.Item.resume:type_name -> mqcluster.log.v1.Resume
-	54,  // 49: mqcluster.log.v1.Item.share_put:type_name -> mqcluster.log.v1.SharePut
-	101, // 50: mqcluster.log.v1.Item.delayed_put:type_name -> mqcluster.log.v1.DelayedPut
-	102, // 51: mqcluster.log.v1.Item.delayed_cancel:type_name -> mqcluster.log.v1.DelayedCancel
-	56,  // 52: mqcluster.log.v1.Item.share_settle:type_name -> mqcluster.log.v1.ShareSettle
-	103, // 53: mqcluster.log.v1.Item.delayed_publish:type_name -> mqcluster.log.v1.DelayedPublish
-	104, // 54: mqcluster.log.v1.Item.history_put:type_name -> mqcluster.log.v1.HistoryPut
-	105, // 55: mqcluster.log.v1.Item.history_remove:type_name -> mqcluster.log.v1.HistoryRemove
-	106, // 56: mqcluster.log.v1.Item.history_seal:type_name -> mqcluster.log.v1.HistorySeal
-	107, // 57: mqcluster.log.v1.Item.history_trim:type_name -> mqcluster.log.v1.HistoryTrim
-	108, // 58: mqcluster.log.v1.Item.history_gap:type_name -> mqcluster.log.v1.HistoryGap
-	109, // 59: mqcluster.log.v1.Item.history_forget:type_name -> mqcluster.log.v1.HistoryForget
-	110, // 60: mqcluster.log.v1.Item.device_forget:type_name -> mqcluster.log.v1.DeviceForget
-	111, // 61: mqcluster.log.v1.Item.device_keep:type_name -> mqcluster.log.v1.DeviceKeep
-	112, // 62: mqcluster.log.v1.Item.alarm_put:type_name -> mqcluster.log.v1.AlarmPut
-	113, // 63: mqcluster.log.v1.Item.alarm_ack:type_name -> mqcluster.log.v1.AlarmAck
-	114, // 64: mqcluster.log.v1.Item.alarm_notified:type_name -> mqcluster.log.v1.AlarmNotified
-	115, // 65: mqcluster.log.v1.Item.alarm_options_edit:type_name -> mqcluster.log.v1.AlarmOptionsEdit
-	67,  // 66: mqcluster.log.v1.Item.login_renew:type_name -> mqcluster.log.v1.LoginRenew
-	116, // 67: mqcluster.log.v1.Item.tenant_put:type_name -> mqcluster.log.v1.TenantPut
-	117, // 68: mqcluster.log.v1.Item.tenant_suspend:type_name -> mqcluster.log.v1.TenantSuspend
-	118, // 69: mqcluster.log.v1.Item.tenant_remove:type_name -> mqcluster.log.v1.TenantRemove
-	119, // 70: mqcluster.log.v1.Item.tenant_move:type_name -> mqcluster.log.v1.TenantMove
-	120, // 71: mqcluster.log.v1.Item.tenant_usage:type_name -> mqcluster.log.v1.TenantUsage
-	38,  // 72: mqcluster.log.v1.Item.by:type_name -> mqcluster.log.v1.By
+	18,  // 11: mqcluster.log.v1.Item.unsubscribe:type_name -> mqcluster.log.v1.Unsubscribe
+	19,  // 12: mqcluster.log.v1.Item.progress:type_name -> mqcluster.log.v1.Progress
+	22,  // 13: mqcluster.log.v1.Item.rel:type_name -> mqcluster.log.v1.Rel
+	23,  // 14: mqcluster.log.v1.Item.outbound:type_name -> mqcluster.log.v1.Outbound
+	57,  // 15: mqcluster.log.v1.Item.share_return:type_name -> mqcluster.log.v1.ShareReturn
+	25,  // 16: mqcluster.log.v1.Item.user_put:type_name -> mqcluster.log.v1.UserPut
+	31,  // 17: mqcluster.log.v1.Item.user_remove:type_name -> mqcluster.log.v1.UserRemove
+	33,  // 18: mqcluster.log.v1.Item.acl_put:type_name -> mqcluster.log.v1.AclPut
+	45,  // 19: mqcluster.log.v1.Item.token_put:type_name -> mqcluster.log.v1.TokenPut
+	46,  // 20: mqcluster.log.v1.Item.token_spend:type_name -> mqcluster.log.v1.TokenSpend
+	47,  // 21: mqcluster.log.v1.Item.token_revoke:type_name -> mqcluster.log.v1.TokenRevoke
+	48,  // 22: mqcluster.log.v1.Item.member_put:type_name -> mqcluster.log.v1.MemberPut
+	51,  // 23: mqcluster.log.v1.Item.member_remove:type_name -> mqcluster.log.v1.MemberRemove
+	49,  // 24: mqcluster.log.v1.Item.member_place:type_name -> mqcluster.log.v1.MemberPlace
+	50,  // 25: mqcluster.log.v1.Item.member_endpoint:type_name -> mqcluster.log.v1.MemberEndpoint
+	52,  // 26: mqcluster.log.v1.Item.cert_put:type_name -> mqcluster.log.v1.CertPut
+	55,  // 27: mqcluster.log.v1.Item.setting_put:type_name -> mqcluster.log.v1.SettingPut
+	60,  // 28: mqcluster.log.v1.Item.session_end:type_name -> mqcluster.log.v1.SessionEnd
+	78,  // 29: mqcluster.log.v1.Item.trim:type_name -> mqcluster.log.v1.Trim
+	64,  // 30: mqcluster.log.v1.Item.session_put:type_name -> mqcluster.log.v1.SessionPut
+	61,  // 31: mqcluster.log.v1.Item.sessions_end:type_name -> mqcluster.log.v1.SessionsEnd
+	62,  // 32: mqcluster.log.v1.Item.retained_delete:type_name -> mqcluster.log.v1.RetainedDelete
+	42,  // 33: mqcluster.log.v1.Item.ban_put:type_name -> mqcluster.log.v1.BanPut
+	43,  // 34: mqcluster.log.v1.Item.ban_remove:type_name -> mqcluster.log.v1.BanRemove
+	41,  // 35: mqcluster.log.v1.Item.audit_put:type_name -> mqcluster.log.v1.AuditPut
+	34,  // 36: mqcluster.log.v1.Item.acl_replace:type_name -> mqcluster.log.v1.AclReplace
+	44,  // 37: mqcluster.log.v1.Item.secret_put:type_name -> mqcluster.log.v1.SecretPut
+	66,  // 38: mqcluster.log.v1.Item.api_token_put:type_name -> mqcluster.log.v1.ApiTokenPut
+	67,  // 39: mqcluster.log.v1.Item.api_token_remove:type_name -> mqcluster.log.v1.ApiTokenRemove
+	70,  // 40: mqcluster.log.v1.Item.admin_publish:type_name -> mqcluster.log.v1.AdminPublish
+	71,  // 41: mqcluster.log.v1.Item.connector_put:type_name -> mqcluster.log.v1.ConnectorPut
+	72,  // 42: mqcluster.log.v1.Item.connector_remove:type_name -> mqcluster.log.v1.ConnectorRemove
+	73,  // 43: mqcluster.log.v1.Item.connector_note:type_name -> mqcluster.log.v1.ConnectorNote
+	27,  // 44: mqcluster.log.v1.Item.user_learn:type_name -> mqcluster.log.v1.UserLearn
+	29,  // 45: mqcluster.log.v1.Item.enrol:type_name -> mqcluster.log.v1.Enrol
+	53,  // 46: mqcluster.log.v1.Item.cert_revoke:type_name -> mqcluster.log.v1.CertRevoke
+	35,  // 47: mqcluster.log.v1.Item.apply:type_name -> mqcluster.log.v1.Apply
+	54,  // 48: mqcluster.log.v1.Item.resume:type_name -> mqcluster.log.v1.Resume
+	56,  // 49: mqcluster.log.v1.Item.share_put:type_name -> mqcluster.log.v1.SharePut
+	103, // 50: mqcluster.log.v1.Item.delayed_put:type_name -> mqcluster.log.v1.DelayedPut
+	104, // 51: mqcluster.log.v1.Item.delayed_cancel:type_name -> mqcluster.log.v1.DelayedCancel
+	58,  // 52: mqcluster.log.v1.Item.share_settle:type_name -> mqcluster.log.v1.ShareSettle
+	105, // 53: mqcluster.log.v1.Item.delayed_publish:type_name -> mqcluster.log.v1.DelayedPublish
+	106, // 54: mqcluster.log.v1.Item.history_put:type_name -> mqcluster.log.v1.HistoryPut
+	107, // 55: mqcluster.log.v1.Item.history_remove:type_name -> mqcluster.log.v1.HistoryRemove
+	108, // 56: mqcluster.log.v1.Item.history_seal:type_name -> mqcluster.log.v1.HistorySeal
+	109, // 57: mqcluster.log.v1.Item.history_trim:type_name -> mqcluster.log.v1.HistoryTrim
+	110, // 58: mqcluster.log.v1.Item.history_gap:type_name -> mqcluster.log.v1.HistoryGap
+	111, // 59: mqcluster.log.v1.Item.history_forget:type_name -> mqcluster.log.v1.HistoryForget
+	112, // 60: mqcluster.log.v1.Item.device_forget:type_name -> mqcluster.log.v1.DeviceForget
+	113, // 61: mqcluster.log.v1.Item.device_keep:type_name -> mqcluster.log.v1.DeviceKeep
+	114, // 62: mqcluster.log.v1.Item.alarm_put:type_name -> mqcluster.log.v1.AlarmPut
+	115, // 63: mqcluster.log.v1.Item.alarm_ack:type_name -> mqcluster.log.v1.AlarmAck
+	116, // 64: mqcluster.log.v1.Item.alarm_notified:type_name -> mqcluster.log.v1.AlarmNotified
+	117, // 65: mqcluster.log.v1.Item.alarm_options_edit:type_name -> mqcluster.log.v1.AlarmOptionsEdit
+	69,  // 66: mqcluster.log.v1.Item.login_renew:type_name -> mqcluster.log.v1.LoginRenew
+	118, // 67: mqcluster.log.v1.Item.tenant_put:type_name -> mqcluster.log.v1.TenantPut
+	119, // 68: mqcluster.log.v1.Item.tenant_suspend:type_name -> mqcluster.log.v1.TenantSuspend
+	120, // 69: mqcluster.log.v1.Item.tenant_remove:type_name -> mqcluster.log.v1.TenantRemove
+	121, // 70: mqcluster.log.v1.Item.tenant_move:type_name -> mqcluster.log.v1.TenantMove
+	122, // 71: mqcluster.log.v1.Item.tenant_usage:type_name -> mqcluster.log.v1.TenantUsage
+	40,  // 72: mqcluster.log.v1.Item.by:type_name -> mqcluster.log.v1.By
 	7,   // 73: mqcluster.log.v1.Item.condition:type_name -> mqcluster.log.v1.Condition
 	10,  // 74: mqcluster.log.v1.Will.bearer:type_name -> mqcluster.log.v1.Bearer
-	30,  // 75: mqcluster.log.v1.Bearer.rules:type_name -> mqcluster.log.v1.Rule
+	32,  // 75: mqcluster.log.v1.Bearer.rules:type_name -> mqcluster.log.v1.Rule
 	9,   // 76: mqcluster.log.v1.Claim.will:type_name -> mqcluster.log.v1.Will
 	12,  // 77: mqcluster.log.v1.Claim.ended:type_name -> mqcluster.log.v1.Release
-	121, // 78: mqcluster.log.v1.Claim.cert:type_name -> mqcluster.log.v1.PresentedCert
+	123, // 78: mqcluster.log.v1.Claim.cert:type_name -> mqcluster.log.v1.PresentedCert
 	13,  // 79: mqcluster.log.v1.Release.inflight:type_name -> mqcluster.log.v1.Inflight
-	19,  // 80: mqcluster.log.v1.Release.replayed:type_name -> mqcluster.log.v1.Replayed
-	122, // 81: mqcluster.log.v1.Release.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
-	123, // 82: mqcluster.log.v1.Release.receipts:type_name -> mqcluster.log.v1.ReceiptReport
-	124, // 83: mqcluster.log.v1.Subscription.start:type_name -> mqcluster.log.v1.Playback
+	21,  // 80: mqcluster.log.v1.Release.replayed:type_name -> mqcluster.log.v1.Replayed
+	124, // 81: mqcluster.log.v1.Release.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
+	125, // 82: mqcluster.log.v1.Release.receipts:type_name -> mqcluster.log.v1.ReceiptReport
+	126, // 83: mqcluster.log.v1.Subscription.start:type_name -> mqcluster.log.v1.Playback
 	14,  // 84: mqcluster.log.v1.Subscribe.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	18,  // 85: mqcluster.log.v1.Progress.sessions:type_name -> mqcluster.log.v1.SessionProgress
-	19,  // 86: mqcluster.log.v1.SessionProgress.replayed:type_name -> mqcluster.log.v1.Replayed
-	122, // 87: mqcluster.log.v1.SessionProgress.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
-	123, // 88: mqcluster.log.v1.SessionProgress.receipts:type_name -> mqcluster.log.v1.ReceiptReport
-	125, // 89: mqcluster.log.v1.SessionProgress.note:type_name -> mqcluster.log.v1.ReceiptNote
-	22,  // 90: mqcluster.log.v1.Outbound.marks:type_name -> mqcluster.log.v1.Out
-	78,  // 91: mqcluster.log.v1.Out.message:type_name -> mqcluster.log.v1.Message
-	22,  // 92: mqcluster.log.v1.Out.copies:type_name -> mqcluster.log.v1.Out
-	24,  // 93: mqcluster.log.v1.UserPut.quota:type_name -> mqcluster.log.v1.Quota
-	26,  // 94: mqcluster.log.v1.UserLearn.origin:type_name -> mqcluster.log.v1.Origin
-	30,  // 95: mqcluster.log.v1.Origin.rules:type_name -> mqcluster.log.v1.Rule
-	30,  // 96: mqcluster.log.v1.AclPut.rules:type_name -> mqcluster.log.v1.Rule
-	31,  // 97: mqcluster.log.v1.AclReplace.acls:type_name -> mqcluster.log.v1.AclPut
-	37,  // 98: mqcluster.log.v1.Apply.changes:type_name -> mqcluster.log.v1.ObjectChange
-	36,  // 99: mqcluster.log.v1.Apply.file:type_name -> mqcluster.log.v1.AppliedFile
-	35,  // 100: mqcluster.log.v1.ApplyState.owners:type_name -> mqcluster.log.v1.OwnerVersion
-	36,  // 101: mqcluster.log.v1.ApplyState.file:type_name -> mqcluster.log.v1.AppliedFile
-	6,   // 102: mqcluster.log.v1.ObjectChange.items:type_name -> mqcluster.log.v1.Item
-	38,  // 103: mqcluster.log.v1.AuditPut.by:type_name -> mqcluster.log.v1.By
-	99,  // 104: mqcluster.log.v1.AuditPut.args:type_name -> mqcluster.log.v1.AuditPut.ArgsEntry
-	28,  // 105: mqcluster.log.v1.TokenPut.enrolment:type_name -> mqcluster.log.v1.Enrolment
-	126, // 106: mqcluster.log.v1.Resume.notice:type_name -> mqcluster.log.v1.Alarm
-	61,  // 107: mqcluster.log.v1.RetainedDelete.messages:type_name -> mqcluster.log.v1.RetainedVersion
-	14,  // 108: mqcluster.log.v1.SessionPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	63,  // 109: mqcluster.log.v1.SessionPut.deposits:type_name -> mqcluster.log.v1.Deposit
-	63,  // 110: mqcluster.log.v1.SessionPut.incoming:type_name -> mqcluster.log.v1.Deposit
-	66,  // 111: mqcluster.log.v1.ApiTokenPut.login:type_name -> mqcluster.log.v1.Login
-	14,  // 112: mqcluster.log.v1.ConnectorPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	75,  // 113: mqcluster.log.v1.ConnectorNote.remote:type_name -> mqcluster.log.v1.Remote
-	68,  // 114: mqcluster.log.v1.ConnectorNote.refused:type_name -> mqcluster.log.v1.AdminPublish
-	72,  // 115: mqcluster.log.v1.ConnectorNote.settlement:type_name -> mqcluster.log.v1.Settlement
-	74,  // 116: mqcluster.log.v1.ConnectorNote.retries:type_name -> mqcluster.log.v1.Retry
-	73,  // 117: mqcluster.log.v1.Settlement.rejected:type_name -> mqcluster.log.v1.Rejection
-	127, // 118: mqcluster.log.v1.Settlement.backfill:type_name -> mqcluster.log.v1.Backfill
-	68,  // 119: mqcluster.log.v1.Rejection.refused:type_name -> mqcluster.log.v1.AdminPublish
-	63,  // 120: mqcluster.log.v1.Retry.message:type_name -> mqcluster.log.v1.Deposit
-	77,  // 121: mqcluster.log.v1.Trim.sessions:type_name -> mqcluster.log.v1.SessionTrim
-	57,  // 122: mqcluster.log.v1.Message.failure:type_name -> mqcluster.log.v1.Failure
-	9,   // 123: mqcluster.log.v1.Session.will:type_name -> mqcluster.log.v1.Will
-	82,  // 124: mqcluster.log.v1.Session.subscriptions:type_name -> mqcluster.log.v1.SessionSubscription
-	13,  // 125: mqcluster.log.v1.Session.inflight:type_name -> mqcluster.log.v1.Inflight
-	81,  // 126: mqcluster.log.v1.Session.zero:type_name -> mqcluster.log.v1.Span
-	128, // 127: mqcluster.log.v1.Session.receipts:type_name -> mqcluster.log.v1.ReceiptConnection
-	57,  // 128: mqcluster.log.v1.Session.failure:type_name -> mqcluster.log.v1.Failure
-	9,   // 129: mqcluster.log.v1.Former.will:type_name -> mqcluster.log.v1.Will
-	14,  // 130: mqcluster.log.v1.SessionSubscription.subscription:type_name -> mqcluster.log.v1.Subscription
-	83,  // 131: mqcluster.log.v1.SessionSubscription.replay:type_name -> mqcluster.log.v1.Replay
-	124, // 132: mqcluster.log.v1.SessionSubscription.playback:type_name -> mqcluster.log.v1.Playback
-	24,  // 133: mqcluster.log.v1.User.quota:type_name -> mqcluster.log.v1.Quota
-	26,  // 134: mqcluster.log.v1.User.origin:type_name -> mqcluster.log.v1.Origin
-	85,  // 135: mqcluster.log.v1.User.passwords:type_name -> mqcluster.log.v1.Password
-	38,  // 136: mqcluster.log.v1.Audit.by:type_name -> mqcluster.log.v1.By
-	100, // 137: mqcluster.log.v1.Audit.args:type_name -> mqcluster.log.v1.Audit.ArgsEntry
-	89,  // 138: mqcluster.log.v1.AclVersion.changes:type_name -> mqcluster.log.v1.AclChange
-	30,  // 139: mqcluster.log.v1.AclChange.before:type_name -> mqcluster.log.v1.Rule
-	30,  // 140: mqcluster.log.v1.AclChange.after:type_name -> mqcluster.log.v1.Rule
-	30,  // 141: mqcluster.log.v1.Acl.rules:type_name -> mqcluster.log.v1.Rule
-	28,  // 142: mqcluster.log.v1.Token.enrolment:type_name -> mqcluster.log.v1.Enrolment
-	66,  // 143: mqcluster.log.v1.ApiToken.login:type_name -> mqcluster.log.v1.Login
-	69,  // 144: mqcluster.log.v1.Connector.put:type_name -> mqcluster.log.v1.ConnectorPut
-	75,  // 145: mqcluster.log.v1.Connector.remote:type_name -> mqcluster.log.v1.Remote
-	97,  // 146: mqcluster.log.v1.Connector.formers:type_name -> mqcluster.log.v1.FormerSpec
-	127, // 147: mqcluster.log.v1.Connector.backfill:type_name -> mqcluster.log.v1.Backfill
-	148, // [148:148] is the sub-list for method output_type
-	148, // [148:148] is the sub-list for method input_type
-	148, // [148:148] is the sub-list for extension type_name
-	148, // [148:148] is the sub-list for extension extendee
-	0,   // [0:148] is the sub-list for field type_name
+	16,  // 85: mqcluster.log.v1.Subscribe.reader:type_name -> mqcluster.log.v1.Reader
+	10,  // 86: mqcluster.log.v1.Reader.bearer:type_name -> mqcluster.log.v1.Bearer
+	20,  // 87: mqcluster.log.v1.Progress.sessions:type_name -> mqcluster.log.v1.SessionProgress
+	21,  // 88: mqcluster.log.v1.SessionProgress.replayed:type_name -> mqcluster.log.v1.Replayed
+	124, // 89: mqcluster.log.v1.SessionProgress.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
+	125, // 90: mqcluster.log.v1.SessionProgress.receipts:type_name -> mqcluster.log.v1.ReceiptReport
+	127, // 91: mqcluster.log.v1.SessionProgress.note:type_name -> mqcluster.log.v1.ReceiptNote
+	16,  // 92: mqcluster.log.v1.SessionProgress.reader:type_name -> mqcluster.log.v1.Reader
+	24,  // 93: mqcluster.log.v1.Outbound.marks:type_name -> mqcluster.log.v1.Out
+	80,  // 94: mqcluster.log.v1.Out.message:type_name -> mqcluster.log.v1.Message
+	24,  // 95: mqcluster.log.v1.Out.copies:type_name -> mqcluster.log.v1.Out
+	26,  // 96: mqcluster.log.v1.UserPut.quota:type_name -> mqcluster.log.v1.Quota
+	28,  // 97: mqcluster.log.v1.UserLearn.origin:type_name -> mqcluster.log.v1.Origin
+	32,  // 98: mqcluster.log.v1.Origin.rules:type_name -> mqcluster.log.v1.Rule
+	32,  // 99: mqcluster.log.v1.AclPut.rules:type_name -> mqcluster.log.v1.Rule
+	33,  // 100: mqcluster.log.v1.AclReplace.acls:type_name -> mqcluster.log.v1.AclPut
+	39,  // 101: mqcluster.log.v1.Apply.changes:type_name -> mqcluster.log.v1.ObjectChange
+	38,  // 102: mqcluster.log.v1.Apply.file:type_name -> mqcluster.log.v1.AppliedFile
+	37,  // 103: mqcluster.log.v1.ApplyState.owners:type_name -> mqcluster.log.v1.OwnerVersion
+	38,  // 104: mqcluster.log.v1.ApplyState.file:type_name -> mqcluster.log.v1.AppliedFile
+	6,   // 105: mqcluster.log.v1.ObjectChange.items:type_name -> mqcluster.log.v1.Item
+	40,  // 106: mqcluster.log.v1.AuditPut.by:type_name -> mqcluster.log.v1.By
+	101, // 107: mqcluster.log.v1.AuditPut.args:type_name -> mqcluster.log.v1.AuditPut.ArgsEntry
+	30,  // 108: mqcluster.log.v1.TokenPut.enrolment:type_name -> mqcluster.log.v1.Enrolment
+	128, // 109: mqcluster.log.v1.Resume.notice:type_name -> mqcluster.log.v1.Alarm
+	63,  // 110: mqcluster.log.v1.RetainedDelete.messages:type_name -> mqcluster.log.v1.RetainedVersion
+	14,  // 111: mqcluster.log.v1.SessionPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	65,  // 112: mqcluster.log.v1.SessionPut.deposits:type_name -> mqcluster.log.v1.Deposit
+	65,  // 113: mqcluster.log.v1.SessionPut.incoming:type_name -> mqcluster.log.v1.Deposit
+	68,  // 114: mqcluster.log.v1.ApiTokenPut.login:type_name -> mqcluster.log.v1.Login
+	14,  // 115: mqcluster.log.v1.ConnectorPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	77,  // 116: mqcluster.log.v1.ConnectorNote.remote:type_name -> mqcluster.log.v1.Remote
+	70,  // 117: mqcluster.log.v1.ConnectorNote.refused:type_name -> mqcluster.log.v1.AdminPublish
+	74,  // 118: mqcluster.log.v1.ConnectorNote.settlement:type_name -> mqcluster.log.v1.Settlement
+	76,  // 119: mqcluster.log.v1.ConnectorNote.retries:type_name -> mqcluster.log.v1.Retry
+	75,  // 120: mqcluster.log.v1.Settlement.rejected:type_name -> mqcluster.log.v1.Rejection
+	129, // 121: mqcluster.log.v1.Settlement.backfill:type_name -> mqcluster.log.v1.Backfill
+	70,  // 122: mqcluster.log.v1.Rejection.refused:type_name -> mqcluster.log.v1.AdminPublish
+	65,  // 123: mqcluster.log.v1.Retry.message:type_name -> mqcluster.log.v1.Deposit
+	79,  // 124: mqcluster.log.v1.Trim.sessions:type_name -> mqcluster.log.v1.SessionTrim
+	59,  // 125: mqcluster.log.v1.Message.failure:type_name -> mqcluster.log.v1.Failure
+	9,   // 126: mqcluster.log.v1.Session.will:type_name -> mqcluster.log.v1.Will
+	84,  // 127: mqcluster.log.v1.Session.subscriptions:type_name -> mqcluster.log.v1.SessionSubscription
+	13,  // 128: mqcluster.log.v1.Session.inflight:type_name -> mqcluster.log.v1.Inflight
+	83,  // 129: mqcluster.log.v1.Session.zero:type_name -> mqcluster.log.v1.Span
+	130, // 130: mqcluster.log.v1.Session.receipts:type_name -> mqcluster.log.v1.ReceiptConnection
+	59,  // 131: mqcluster.log.v1.Session.failure:type_name -> mqcluster.log.v1.Failure
+	17,  // 132: mqcluster.log.v1.Session.deferral:type_name -> mqcluster.log.v1.Deferral
+	9,   // 133: mqcluster.log.v1.Former.will:type_name -> mqcluster.log.v1.Will
+	14,  // 134: mqcluster.log.v1.SessionSubscription.subscription:type_name -> mqcluster.log.v1.Subscription
+	85,  // 135: mqcluster.log.v1.SessionSubscription.replay:type_name -> mqcluster.log.v1.Replay
+	16,  // 136: mqcluster.log.v1.SessionSubscription.reader:type_name -> mqcluster.log.v1.Reader
+	126, // 137: mqcluster.log.v1.SessionSubscription.playback:type_name -> mqcluster.log.v1.Playback
+	26,  // 138: mqcluster.log.v1.User.quota:type_name -> mqcluster.log.v1.Quota
+	28,  // 139: mqcluster.log.v1.User.origin:type_name -> mqcluster.log.v1.Origin
+	87,  // 140: mqcluster.log.v1.User.passwords:type_name -> mqcluster.log.v1.Password
+	40,  // 141: mqcluster.log.v1.Audit.by:type_name -> mqcluster.log.v1.By
+	102, // 142: mqcluster.log.v1.Audit.args:type_name -> mqcluster.log.v1.Audit.ArgsEntry
+	91,  // 143: mqcluster.log.v1.AclVersion.changes:type_name -> mqcluster.log.v1.AclChange
+	32,  // 144: mqcluster.log.v1.AclChange.before:type_name -> mqcluster.log.v1.Rule
+	32,  // 145: mqcluster.log.v1.AclChange.after:type_name -> mqcluster.log.v1.Rule
+	32,  // 146: mqcluster.log.v1.Acl.rules:type_name -> mqcluster.log.v1.Rule
+	30,  // 147: mqcluster.log.v1.Token.enrolment:type_name -> mqcluster.log.v1.Enrolment
+	68,  // 148: mqcluster.log.v1.ApiToken.login:type_name -> mqcluster.log.v1.Login
+	71,  // 149: mqcluster.log.v1.Connector.put:type_name -> mqcluster.log.v1.ConnectorPut
+	77,  // 150: mqcluster.log.v1.Connector.remote:type_name -> mqcluster.log.v1.Remote
+	99,  // 151: mqcluster.log.v1.Connector.formers:type_name -> mqcluster.log.v1.FormerSpec
+	129, // 152: mqcluster.log.v1.Connector.backfill:type_name -> mqcluster.log.v1.Backfill
+	153, // [153:153] is the sub-list for method output_type
+	153, // [153:153] is the sub-list for method input_type
+	153, // [153:153] is the sub-list for extension type_name
+	153, // [153:153] is the sub-list for extension extendee
+	0,   // [0:153] is the sub-list for field type_name
 }
 
 func init() { file_fsm_logpb_log_proto_init() }
@@ -10650,20 +10834,20 @@ func file_fsm_logpb_log_proto_init() {
 	file_fsm_logpb_log_proto_msgTypes[9].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[11].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[12].OneofWrappers = []any{}
-	file_fsm_logpb_log_proto_msgTypes[23].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[25].OneofWrappers = []any{}
-	file_fsm_logpb_log_proto_msgTypes[33].OneofWrappers = []any{}
-	file_fsm_logpb_log_proto_msgTypes[63].OneofWrappers = []any{}
-	file_fsm_logpb_log_proto_msgTypes[68].OneofWrappers = []any{}
-	file_fsm_logpb_log_proto_msgTypes[69].OneofWrappers = []any{}
+	file_fsm_logpb_log_proto_msgTypes[27].OneofWrappers = []any{}
+	file_fsm_logpb_log_proto_msgTypes[35].OneofWrappers = []any{}
+	file_fsm_logpb_log_proto_msgTypes[65].OneofWrappers = []any{}
+	file_fsm_logpb_log_proto_msgTypes[70].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[71].OneofWrappers = []any{}
+	file_fsm_logpb_log_proto_msgTypes[73].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_logpb_log_proto_rawDesc), len(file_fsm_logpb_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   101,
+			NumMessages:   103,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -33,6 +33,10 @@ const (
 	ShareFull   = "share_full"  // a queue of a share group is full
 	ShareEnded  = "share_ended" // messages of a share group were deleted with a member
 
+	ShareAbandoned  = "share_abandoned"  // a share group has ended, and its backlog was set aside
+	ShareUnreadable = "share_unreadable" // a message that no member may take was set aside
+	ShareDiscarded  = "share_discarded"  // a member has refused a message, or was denied one whose QoS 2 delivery had begun
+
 	ShareFailed  = "share_failed"  // the members of a share group keep failing on a message
 	AckSkipped   = "ack_skipped"   // a member has not acknowledged a message
 	WindowStuck  = "window_stuck"  // such messages fill its window
@@ -259,7 +263,16 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 			"mqcluster share show, and add workers; or raise queue.max_messages or queue.max_bytes with mqcluster setting set"
 	case ShareEnded:
 		return KindQueue, "messages of a share group deleted with a subscription or session", "give the workers persistent " +
-			"sessions, and restart them without unsubscribing; the backlog ends with the group's last member"
+			"sessions, or subscribe at QoS 1; a QoS 2 message whose delivery has begun may go to no other worker"
+	case ShareAbandoned:
+		return KindQueue, "the last member of a share group left, and its backlog was set aside",
+			"start the workers and run mqcluster share refused GROUP --retry, or discard the messages with --clear"
+	case ShareUnreadable:
+		return KindQueue, "a message that no member of a share group may read or receive was set aside",
+			"mqcluster share refused GROUP says why; correct the ACL rules or the workers' Maximum Packet Size, and then use --retry"
+	case ShareDiscarded:
+		return KindQueue, "messages of a share group discarded after a worker refused them, or lost access during their QoS 2 delivery",
+			"read the worker's log; MQTT forbids passing such a message to another worker"
 	case ShareFailed:
 		return KindQueue, "workers disconnect while they process a message, which is tried again later",
 			"read the workers' logs; mqcluster share refused GROUP lists the messages"

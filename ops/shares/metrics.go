@@ -18,10 +18,10 @@ var (
 	ageDesc = prometheus.NewDesc("mqcluster_share_backlog_age_seconds",
 		"Age of the oldest unacknowledged message of the share group.", []string{"group"}, nil)
 	refusedDesc = prometheus.NewDesc("mqcluster_share_refused_messages",
-		"Messages on which the members of the share group have failed too often, and that wait for an operator.", []string{"group"}, nil)
+		"Messages that the share group has set aside, and that wait for an operator.", []string{"group"}, nil)
 )
 
-// collector exports the backlogs of the first groups by name.
+// collector exports the backlogs of the first groups by name. Those that have ended come last, because they can be many.
 type collector struct{ *Service }
 
 // Describe implements prometheus.Collector.
@@ -34,7 +34,9 @@ func (collector) Describe(ch chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector. It omits a group that it cannot measure completely.
 func (c collector) Collect(ch chan<- prometheus.Metric) {
 	all, left := c.filtersByName(), maxMeasuredFilters
-	for _, name := range slices.Sorted(maps.Keys(all)) {
+	ended := endedGroups(c.Store)
+	others := slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(name string) bool { return ended[name] })
+	for _, name := range append(others, slices.Sorted(maps.Keys(ended))...) {
 		cost := max(len(all[name]), 1)
 		if cost > left || Kind.CheckName(name) != nil {
 			continue

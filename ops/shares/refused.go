@@ -19,13 +19,21 @@ import (
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
 
-// filtersOf returns the filters of a share group, or an error if it has neither members nor a strategy.
+// filtersOf returns the filters of a share group, or an error if it has no members, strategy or refused messages.
 func (s *Service) filtersOf(name string) ([]string, error) {
 	filters, found := s.filtersByName()[name]
 	if !found {
 		return nil, cmp.Or[error](api.CheckShareName(name), fault.ShareNotFound.New(name))
 	}
 	return filters, nil
+}
+
+// refusalReasons has the sentence for each cause.
+var refusalReasons = map[fsm.RefusalCause]string{
+	fsm.RefusedFailed:   "the workers keep failing on it",
+	fsm.RefusedDenied:   "the ACL rules let no member read it",
+	fsm.RefusedTooLarge: "it exceeds the Maximum Packet Size of every member that may read it",
+	fsm.RefusedEnded:    "the last member left before it was done",
 }
 
 // ListShareRefused returns a page of the messages that are refused or wait for another attempt.
@@ -40,13 +48,17 @@ func (s *Service) ListShareRefused(ctx context.Context, q api.ShareRefusedQuery)
 	page.Items = []api.ShareRefused{}
 	page.Next, err = connector.PageOfRefused(ctx, view, slices.Collect(maps.Keys(queues)), query, func(queue string, q fsm.Queued, payload []byte) {
 		m, f := q.Message, q.Failure
+		cause := fsm.CauseOfRefusal(f)
+		reason := refusalReasons[cause]
+		if cause == fsm.RefusedFailed || queues[queue] != 0 {
+			cause, reason = fsm.RefusedFailed, fmt.Sprintf("%d connections have ended without acknowledging it", f.GetAttempts())
+		}
 		page.Items = append(page.Items, api.ShareRefused{
 			Refused: connectorapi.Refused{
-				At: s.Store.Wall(f.GetStamp()), Topic: m.Topic, Payload: payload, Size: len(m.Payload), Time: s.Store.Wall(m.Stamp),
-				Position: uint64(q.Pos), Client: m.Publisher, QoS: m.QoS, Retain: m.Retain,
-				Reason: fmt.Sprintf("%d connections have ended without acknowledging it", f.GetAttempts()),
+				At: s.Store.Wall(cmp.Or(f.GetStamp(), m.Stamp)), Topic: m.Topic, Payload: payload, Size: len(m.Payload), Time: s.Store.Wall(m.Stamp),
+				Position: uint64(q.Pos), Client: m.Publisher, QoS: m.QoS, Retain: m.Retain, Reason: reason,
 			},
-			Filter: q.Subscriptions[0].Filter, Attempts: int(f.GetAttempts()), Member: f.GetClient(), RetryAt: s.Store.Wall(queues[queue]),
+			Cause: string(cause), Filter: q.Subscriptions[0].Filter, Attempts: int(f.GetAttempts()), Member: f.GetClient(), RetryAt: s.Store.Wall(queues[queue]),
 		})
 	})
 	return page, err
@@ -71,7 +83,9 @@ func (s *Service) settle(ctx context.Context, q api.ShareSelection, retry bool) 
 		return out, err
 	}
 	filters, err := s.filtersOf(q.Name)
-	if err != nil {
+	if err != nil && q.UpTo != 0 && q.Position == 0 {
+		return connectorapi.Moved{UpTo: q.UpTo}, nil // The previous request has discarded the last messages of an ended group.
+	} else if err != nil {
 		return out, err
 	}
 	applied := s.Store.AppliedIndex()
@@ -98,11 +112,30 @@ func (s *Service) settle(ctx context.Context, q api.ShareSelection, retry bool) 
 	if out.More = out.More && out.Full == ""; err != nil {
 		return out, err
 	}
+	if isDone := !out.More && out.Full == ""; retry && isDone && (q.Position == 0 || out.Messages == 0) {
+		if out.Left, out.Full, err = s.checkMembers(filters); err != nil {
+			return out, err
+		}
+	}
 	if q.Position != 0 && out.Messages == 0 && out.Full == "" {
 		return out, api.NoRefusedMessageError(q)
 	}
 	_, err = s.Changes.AwaitApplied(ctx, s.Store.AppliedIndex())
 	return out, err
+}
+
+// checkMembers explains why a retry has left messages set aside if a filter has no members, and says how many those are.
+func (s *Service) checkMembers(filters []string) (left int, why string, _ error) {
+	for _, filter := range filters {
+		g, err := s.Store.ShareGroup(filter)
+		if err != nil {
+			return 0, "", err
+		}
+		if g != nil && g.Refused > 0 && len(g.Members) == 0 {
+			left, why = left+int(g.Refused), fmt.Sprintf("%.200q has no members: start a worker that subscribes to it, and retry", filter)
+		}
+	}
+	return left, why, nil
 }
 
 // checkRoom explains why a retry must stop, if it could make a backlog drop messages, and says how many are left then.
@@ -113,7 +146,7 @@ func (s *Service) checkRoom(filters []string) (left int, full string, _ error) {
 		if err != nil {
 			return 0, "", err
 		}
-		if g == nil || g.Refused == 0 {
+		if g == nil || g.Refused == 0 || len(g.Members) == 0 {
 			continue
 		}
 		left += int(g.Refused)
@@ -127,15 +160,35 @@ func (s *Service) checkRoom(filters []string) (left int, full string, _ error) {
 	return left, full, nil
 }
 
-// RefusedCounts returns the number of refused messages of each share group that has some, by name. It leaves out what it
-// cannot read, because a node whose store fails has an alarm of its own.
-func RefusedCounts(store State) map[string]int {
-	counts := map[string]int{}
-	for _, filter := range store.ShareFiltersWithRefused() {
+// RefusedCounts returns the number of refused messages of each share group that has members, by name, and the sorted names
+// of the groups that have nothing but refused messages. It leaves out what it cannot read, because a node whose store fails
+// has an alarm of its own.
+func RefusedCounts(store State) (counts map[string]int, ended []string) {
+	counts = map[string]int{}
+	isEnded := endedGroups(store)
+	for filter := range store.ShareFiltersWithRefused() {
+		name, _, _ := topics.SplitShared(filter)
+		if isEnded[name] {
+			continue
+		}
 		if g, err := store.ShareGroup(filter); err == nil && g != nil && g.Refused > 0 {
-			name, _, _ := topics.SplitShared(filter)
 			counts[name] += int(g.Refused)
 		}
 	}
-	return counts
+	return counts, slices.Sorted(maps.Keys(isEnded))
+}
+
+// endedGroups returns the names of the share groups that have refused messages, and no members with any filter.
+func endedGroups(store State) map[string]bool {
+	names, hasEnded := map[string]bool{}, store.ShareFiltersWithRefused()
+	if len(hasEnded) == 0 {
+		return names
+	}
+	for _, filter := range store.ShareFilters() {
+		name, _, _ := topics.SplitShared(filter)
+		others, isKnown := names[name]
+		names[name] = hasEnded[filter] && (others || !isKnown)
+	}
+	maps.DeleteFunc(names, func(_ string, isEnded bool) bool { return !isEnded })
+	return names
 }

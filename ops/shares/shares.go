@@ -28,7 +28,7 @@ type State interface {
 	Limits() fsm.Limits
 	ObjectsFor(one fsm.Object) fsm.Objects
 	ShareFilters() []string
-	ShareFiltersWithRefused() []string
+	ShareFiltersWithRefused() map[string]bool
 	ShareGroup(filter string) (*fsm.ShareGroup, error)
 	View() fsm.View
 	Wall(stamp int64) time.Time
@@ -69,7 +69,7 @@ func hasOrderPerFilter(strategy string, filters int) bool {
 
 func (s *Service) objects() fsm.Objects { return s.Store.ObjectsFor(Kind.Object("")) }
 
-// filtersByName returns the filters of each group that has members or a strategy.
+// filtersByName returns the filters of each group that has members, a strategy or refused messages.
 func (s *Service) filtersByName() map[string][]string {
 	all := map[string][]string{}
 	for name := range s.objects().Shares {
@@ -183,8 +183,8 @@ func (s *Service) describe(ctx context.Context, name string, filters []string) (
 		}
 		f := api.ShareFilter{Filter: filter, Members: []api.ShareMember{}}
 		f.Backlog, f.Waiting, f.Oldest, f.Full = int64(g.Waiting), int64(g.Waiting), s.Store.Wall(g.Oldest), g.Full
-		f.Retrying, f.Refused = int64(g.Retrying), int64(g.Refused)
-		out.Retrying, out.Refused = out.Retrying+f.Retrying, out.Refused+f.Refused
+		f.Retrying, f.Deferred, f.Refused, f.RefusedReason = int64(g.Retrying), int64(g.Deferred), int64(g.Refused), refusalReasons[g.Cause]
+		out.Retrying, out.Deferred, out.Refused = out.Retrying+f.Retrying, out.Deferred+f.Deferred, out.Refused+f.Refused
 		for _, m := range g.Members {
 			f.Members, f.Backlog = append(f.Members, toAPIMember(m, g.Strategy)), f.Backlog+int64(m.Held)
 			if !counted[m.Client] && m.Node != "" {

@@ -180,3 +180,28 @@ func TestMetricsAreBounded(t *testing.T) {
 		t.Errorf("%d series, the first %v and %v", len(backlog), backlog[0], age[0])
 	}
 }
+
+func TestEndedGroupWaitsForAnOperator(t *testing.T) {
+	s, n := newService(t)
+	join(t, n, "m", "$share/g/a")
+	n.Publish("a", 5, time.Now())
+	n.MustPropose(&logpb.Item{Kind: &logpb.Item_SessionEnd{SessionEnd: &logpb.SessionEnd{Client: "m"}}})
+	if counts, ended := RefusedCounts(n.Store); len(counts) > 0 || !cmp.Equal(ended, []string{"g"}) {
+		t.Errorf("for the alarms: %v and %v", counts, ended)
+	}
+	page, err := s.ListShareRefused(t.Context(), api.ShareRefusedQuery{Name: "g"})
+	if err != nil || len(page.Items) != 5 || page.Items[0].Cause != "ended" {
+		t.Errorf("listed: %+v, %v", page, err)
+	}
+	moved, err := s.RetryShareRefused(t.Context(), api.ShareSelection{Name: "g"})
+	if err != nil || moved.Messages != 0 || moved.Left != 5 || !strings.Contains(moved.Full, "has no members") {
+		t.Errorf("a retry without members: %+v, %v", moved, err)
+	}
+	join(t, n, "m", "$share/g/a")
+	if counts, ended := RefusedCounts(n.Store); counts["g"] != 5 || len(ended) > 0 {
+		t.Errorf("for the alarms, with a member: %v and %v", counts, ended)
+	}
+	if moved, err = s.RetryShareRefused(t.Context(), api.ShareSelection{Name: "g"}); err != nil || moved.Messages != 5 || moved.Full != "" {
+		t.Errorf("a retry with a member: %+v, %v", moved, err)
+	}
+}

@@ -291,6 +291,7 @@ func (p *process) Holder(client string) fsm.Holder               { return p.stor
 func (p *process) Leased() bool                                  { return p.consensus.HasLease() }
 func (p *process) Queues(topic string) bool                      { return p.store.Queues(topic) }
 func (p *process) Groups(topic string, last *fsm.GroupCount) int { return p.store.Groups(topic, last) }
+func (p *process) Reached() uint32                               { return p.store.Reached() }
 func (p *process) GroupsOf(filter string) int                    { return p.store.GroupsOf(filter) }
 func (p *process) Locked(f func(at session.Pos, view func() fsm.View)) {
 	p.store.Locked(f)

@@ -1,4 +1,4 @@
-// The messages on which the members of a worker pool keep failing.
+// The messages that a worker pool has set aside.
 import { api } from '../lib/api.js';
 import { confirm, toast } from '../lib/dialog.js';
 import { button, h, name } from '../lib/dom.js';
@@ -12,8 +12,15 @@ import { t, tx } from './zh.js';
 
 /** @typedef {Schema<'ShareRefused'>} Failed */
 
+/** @type {Record<string, string | undefined>} */
+const causes = {
+  denied: t('The ACL rules let no member read it'),
+  too_large: t('It exceeds the Maximum Packet Size of every member that may read it'),
+  ended: t('The last member left before it was done'),
+};
+
 /** @param {Failed} m */
-const reasonOf = m => [
+const reasonOf = m => causes[m.cause] ?? [
   tx('Failed attempts: {n}, the last by {member}', { n: count(m.attempts), member: name(m.member) }),
   h('span', { class: 'under' }, m.retry_at ? tx('Next attempt: {time}', { time: time(m.retry_at) }) : t('No further attempts')),
 ];
@@ -25,9 +32,17 @@ const reasonOf = m => [
  */
 export function rejectedOfPool(page, path) {
   if (!may('operator')) return { section: [], update() {} };
+  let hasMembers = true;
+
   /** @param {number} [position] */
-  const retry = position => moveAll(upTo => api('POST', '/v1/shares/{name}/retry', { path, body: { position, up_to: upTo } }))
-    .then(reportRetried).finally(reload);
+  async function retry(position) {
+    if (!hasMembers) {
+      toast(t('The pool has no members. Start a worker, and then retry.'), true);
+      return;
+    }
+    await moveAll(upTo => api('POST', '/v1/shares/{name}/retry', { path, body: { position, up_to: upTo } }))
+      .then(reportRetried).finally(reload);
+  }
 
   /** @param {Failed} [m] */
   async function discard(m) {
@@ -46,11 +61,14 @@ export function rejectedOfPool(page, path) {
   const { element, reload } = list(page, {
     label: t('Rejected messages'), file: 'rejected-messages', columns, actions: [discardAll, retryAll], every: 5000,
     load: ({ cursor, limit, exporting }, signal) => api('GET', '/v1/shares/{name}/refused', { path, query: { cursor, limit, brief: !exporting }, signal }),
-    empty: [t('No messages were rejected'), t('A message on which the members keep failing is kept here until it is retried or discarded.')],
+    empty: [t('No messages were rejected'), t('A message that the members cannot process is kept here until it is retried or discarded.')],
   });
   return {
     section: [h('h2', {}, t('Rejected messages')), element],
     /** @param {Schema<'ShareGroup'>} pool */
-    update(pool) { retryAll.hidden = discardAll.hidden = !pool.refused && !pool.retrying; },
+    update(pool) {
+      hasMembers = pool.member_count > 0;
+      retryAll.hidden = discardAll.hidden = !pool.refused && !pool.retrying;
+    },
   };
 }

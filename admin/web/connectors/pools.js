@@ -36,7 +36,7 @@ const strategyOf = pool => strategies[pool.strategy]?.title ?? pool.strategy;
 
 /** @type {(pool: Pool) => [Level, string]} */
 function stateOf(pool) {
-  if (!pool.member_count) return ['off', t('No members')];
+  if (!pool.member_count) return pool.refused ? ['warning', t('Ended, with rejected messages')] : ['off', t('No members')];
   if (pool.queue_full) return ['critical', t('Dropping messages')];
   if (pool.connected && pool.refused) return ['warning', t('Has rejected messages')];
   return pool.connected ? ['ok', t('Online')] : ['warning', t('All members offline')];

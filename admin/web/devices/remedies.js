@@ -181,7 +181,19 @@ export const remedies = {
     en: 'find out why the client is offline or slow; if it is expected to be offline this long, enlarge the volumes, or raise queue.max_messages or queue.max_bytes if they are set',
     zh: '查明客户端离线或缓慢的原因；如果离线这么久属于正常情况，请扩大存储卷，或提高已设置的 queue.max_messages 或 queue.max_bytes',
   },
-  share_ended: { pages: ['pools'], cause: '共享订阅组的消息随订阅或会话一起被删除', zh: '为成员使用持久会话，重启时不要取消订阅；最后一个成员离开后，积压即被删除' },
+  share_ended: { pages: ['pools'], cause: '共享订阅组的消息随订阅或会话一起被删除', zh: '为成员使用持久会话，或以 QoS 1 订阅；已开始投递的 QoS 2 消息不能转给其他成员' },
+  share_abandoned: {
+    pages: ['pools'], cause: '共享订阅组的最后一个成员已离开，其积压已被搁置',
+    en: 'start the workers and retry the messages on the page of the pool, or discard them', zh: '启动成员后在工作池页面重试这些消息，或将其丢弃',
+  },
+  share_unreadable: {
+    pages: ['pools'], cause: '共享订阅组中没有成员可以读取或接收的消息已被搁置',
+    en: "the page of the pool says why; correct the ACL rules or the workers' Maximum Packet Size, and then retry it",
+    zh: '工作池页面给出了原因；修正 ACL 规则或成员的 Maximum Packet Size，然后重试',
+  },
+  share_discarded: {
+    pages: ['pools'], cause: '共享订阅组的消息被丢弃：成员拒收了消息，或在 QoS 2 投递过程中失去了权限', zh: '查看该成员的日志；MQTT 不允许把这样的消息转给其他成员',
+  },
   share_failed: {
     pages: ['pools'], cause: '成员在处理消息时断开连接，该消息稍后会重试',
     en: "read the workers' logs; the page of the pool lists the messages", zh: '查看成员的日志；工作池页面列出了这些消息',

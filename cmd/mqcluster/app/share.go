@@ -55,14 +55,15 @@ func shareListCommand(r *cli.Remote) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list",
 		Short: "List the share groups",
-		Long: `Lists the share groups that have members or a strategy. BACKLOG counts all unacknowledged
-messages, and WAITING those that no member has been given.`,
+		Long: `Lists the share groups that have members, a strategy or refused messages. BACKLOG counts
+all unacknowledged messages, and WAITING those that no member has been given. REFUSED
+counts those that are set aside.`,
 		Example: "  mqcluster share list\n  mqcluster share list -o json",
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, _ []string) error {
 			all, _, err := cli.FetchPages(math.MaxInt, func(cursor string, _ int) (api.Page[api.ShareGroup], error) {
 				return c.ListShares(ctx, api.ShareQuery{Cursor: cursor})
 			})
-			return cli.List(&r.Output, all, err, "GROUP STRATEGY FILTERS MEMBERS ONLINE BACKLOG WAITING OLDEST QUEUE", shareRow)
+			return cli.List(&r.Output, all, err, "GROUP STRATEGY FILTERS MEMBERS ONLINE BACKLOG WAITING OLDEST QUEUE REFUSED", shareRow)
 		}),
 	}
 }
@@ -77,7 +78,7 @@ func shareRow(g api.ShareGroup) []any {
 		}
 	}
 	oldest, state := describeQueue(api.Queue{Oldest: g.Oldest, Full: g.Full})
-	return []any{g.Name, g.Strategy, len(g.Filters), len(members), len(online), g.Backlog, g.Waiting, oldest, state}
+	return []any{g.Name, g.Strategy, len(g.Filters), len(members), len(online), g.Backlog, g.Waiting, oldest, state, g.Refused}
 }
 
 func shareShowCommand(r *cli.Remote) *cobra.Command {
@@ -119,8 +120,18 @@ func printShareFilter(out *cli.Output, f api.ShareFilter) {
 		backlog += "; " + state
 	}
 	fmt.Fprintf(out.Out, "\nfilter    %s\nbacklog   %s\n", cli.Printable(f.Filter), backlog)
+	if f.Deferred > 0 {
+		fmt.Fprintf(out.Out, "deferred  %d of those that wait, because only some members may read or receive them\n", f.Deferred)
+	}
 	if f.Refused+f.Retrying > 0 {
-		fmt.Fprintf(out.Out, "failed    %d set aside, %d waiting for another attempt; see mqcluster share refused\n", f.Refused, f.Retrying)
+		fmt.Fprintf(out.Out, "refused   %d set aside, %d waiting for another attempt; see mqcluster share refused\n", f.Refused, f.Retrying)
+	}
+	if f.RefusedReason != "" {
+		fmt.Fprintf(out.Out, "          the first because %s\n", f.RefusedReason)
+	}
+	if len(f.Members) == 0 {
+		fmt.Fprintln(out.Out, "members   none")
+		return
 	}
 	for _, m := range f.Members {
 		if m.Skipped > 0 {

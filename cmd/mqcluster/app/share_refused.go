@@ -11,28 +11,39 @@ import (
 	"github.com/mqcluster/mqcluster/api/connector"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/connectors"
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 func shareRefusedCommand(r *cli.Remote) *cobra.Command {
 	var limit int
 	var position uint64
-	var discard, retry bool
+	var discard, retry, ended bool
 	var cmd *cobra.Command
 	cmd = &cobra.Command{
-		Use:   "refused GROUP",
-		Short: "List, retry or discard the messages on which workers keep failing",
+		Use:   "refused [GROUP]",
+		Short: "List, retry or discard the messages that a share group has set aside",
 		Long: `Lists the messages that a share group has set aside, and those that wait for another
-attempt. --position selects one of them, and prints its payload. --retry returns the
-messages to the group's backlog; other subscribers do not receive them again. --clear
-discards them.`,
+attempt. A message is set aside if the workers keep failing on it, if no member may read
+it, or if the group's last member leaves before it is done.
+
+--position selects one message, and prints its payload. --retry returns the messages to
+the group's backlog, once it has a member; other subscribers do not receive them again.
+--clear discards them. With --ended instead of GROUP, it does so for all groups that have
+no members.`,
 		Example: "  mqcluster share refused billing\n  mqcluster share refused billing --position 52428801 > job.json\n" +
-			"  mqcluster share refused billing --retry",
+			"  mqcluster share refused billing --retry\n  mqcluster share refused --clear --ended",
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
 			if limit < 1 {
 				return cli.Usagef("--limit is %d: use 1 or more", limit)
 			}
 			if cmd.Flags().Changed("position") && position == 0 {
 				return cli.Usagef("--position is 0: use a value from the column POSITION")
+			}
+			switch {
+			case ended && discard && len(args) == 0:
+				return discardEnded(ctx, r, c)
+			case ended || len(args) == 0:
+				return cli.Usagef("name a GROUP, or use --clear --ended for all groups that have no members")
 			}
 			if err := api.CheckShareName(args[0]); err != nil {
 				return err
@@ -53,7 +64,9 @@ discards them.`,
 	cmd.Flags().Uint64Var(&position, "position", 0, "print, retry or discard only the message at this position")
 	cmd.Flags().BoolVar(&discard, "clear", false, "discard the messages")
 	cmd.Flags().BoolVar(&retry, "retry", false, "queue the messages for the workers again")
+	cmd.Flags().BoolVar(&ended, "ended", false, "with --clear: select all groups that have no members")
 	cmd.MarkFlagsMutuallyExclusive("clear", "retry", "limit")
+	cmd.MarkFlagsMutuallyExclusive("ended", "position")
 	return cmd
 }
 
@@ -61,12 +74,12 @@ func listRefused(ctx context.Context, r *cli.Remote, c *api.Client, name string,
 	all, _, err := cli.FetchPages(limit, func(cursor string, size int) (api.Page[api.ShareRefused], error) {
 		return c.ListShareRefused(ctx, api.ShareRefusedQuery{Name: name, Cursor: cursor, Limit: size})
 	})
-	err = cli.List(&r.Output, all, err, "POSITION PUBLISHED TOPIC PUBLISHER BYTES ATTEMPTS WORKER NEXT", func(m api.ShareRefused) []any {
+	err = cli.List(&r.Output, all, err, "POSITION PUBLISHED TOPIC PUBLISHER BYTES ATTEMPTS WORKER NEXT CAUSE", func(m api.ShareRefused) []any {
 		next := "set aside"
 		if !m.RetryAt.IsZero() {
 			next = r.TimeText(m.RetryAt)
 		}
-		return []any{m.Position, r.TimeText(m.Time), m.Topic, m.Client, cli.Bytes(m.Size), m.Attempts, m.Member, next}
+		return []any{m.Position, r.TimeText(m.Time), m.Topic, m.Client, cli.Bytes(m.Size), m.Attempts, m.Member, next, m.Cause}
 	})
 	r.WarnAtLimit(len(all), limit, "raise --limit")
 	return err
@@ -86,12 +99,45 @@ func printRefused(ctx context.Context, r *cli.Remote, c *api.Client, s api.Share
 	return cmp.Or(err, writeErr)
 }
 
-// settleRefused repeats a retry or a discard until no message is left.
-func settleRefused(ctx context.Context, r *cli.Remote, step api.Do[api.ShareSelection, connector.Moved], s api.ShareSelection, done string) error {
-	sum, err := connectors.RepeatUntilDone(func(sum connector.Moved) (connector.Moved, error) {
+// settleAll repeats a retry or a discard until no message is left.
+func settleAll(ctx context.Context, step api.Do[api.ShareSelection, connector.Moved], s api.ShareSelection) (connector.Moved, error) {
+	return connectors.RepeatUntilDone(func(sum connector.Moved) (connector.Moved, error) {
 		s.UpTo = sum.UpTo
 		return step(ctx, s)
 	})
+}
+
+// discardEnded discards the refused messages of the share groups that have no members. It goes page by page, so that a group
+// has little time to get a member in between.
+func discardEnded(ctx context.Context, r *cli.Remote, c *api.Client) error {
+	var sum connector.Moved
+	groups := 0
+	for q, more := (api.ShareQuery{Brief: true}), true; more; more = q.Cursor != "" {
+		page, err := c.ListShares(ctx, q)
+		if err != nil {
+			return err
+		}
+		for _, g := range page.Items {
+			if g.MemberCount > 0 || g.Refused == 0 {
+				continue
+			}
+			moved, err := settleAll(ctx, c.DiscardShareRefused, api.ShareSelection{Name: g.Name})
+			if err != nil && fault.From(err).Code != fault.ShareNotFound {
+				return fmt.Errorf("share group %s: %w", cli.Printable(g.Name), err)
+			}
+			sum.Messages, groups = sum.Messages+moved.Messages, groups+1
+			fmt.Fprintf(r.Err, "%s: %s\n", cli.Printable(g.Name), connectors.CountMessages(moved.Messages))
+		}
+		q.Cursor = page.Next
+	}
+	return r.Show(sum, nil, func() {
+		fmt.Fprintf(r.Out, "%s discarded; share groups cleared: %d\n", connectors.CountMessages(sum.Messages), groups)
+	})
+}
+
+// settleRefused retries or discards the selected messages of one group, and prints the result.
+func settleRefused(ctx context.Context, r *cli.Remote, step api.Do[api.ShareSelection, connector.Moved], s api.ShareSelection, done string) error {
+	sum, err := settleAll(ctx, step, s)
 	return connectors.ShowMoved(r, sum, err, "still set aside", func() {
 		fmt.Fprintf(r.Out, "%s of share group %s %s\n", connectors.CountMessages(sum.Messages), cli.Printable(s.Name), done)
 	})

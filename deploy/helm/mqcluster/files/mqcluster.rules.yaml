@@ -629,7 +629,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'share group {{ $labels.group }} has set aside messages on which its workers keep failing'
+          summary: 'share group {{ $labels.group }} has set aside messages, which wait for an operator'
           description: 'mqcluster share refused lists the messages; --retry delivers them again.'
           runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclustersharerefuses
       - alert: MqclusterConnectorLoses

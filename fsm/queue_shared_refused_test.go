@@ -1,0 +1,122 @@
+package fsm
+
+import (
+	"fmt"
+	"math"
+	"testing"
+
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/mqtt/session"
+)
+
+func (p *pool) endSession(member string) {
+	p.admin("a", &logpb.Item{Kind: &logpb.Item_SessionEnd{SessionEnd: &logpb.SessionEnd{Client: member}}})
+}
+
+func (p *pool) retryAll() {
+	for p.settle(0, math.MaxInt64, true) > 0 {
+	}
+}
+
+func TestBacklogOfAnEndedGroupIsSetAside(t *testing.T) {
+	for name, end := range map[string]func(p *pool){
+		"session end": func(p *pool) { p.endSession("m") },
+		"clean start": func(p *pool) { p.connect("a", &logpb.Claim{Client: "m", CleanStart: true}) },
+		"disconnect": func(p *pool) {
+			p.admin("a", &logpb.Item{Kind: &logpb.Item_Release{Release: &logpb.Release{Client: "m", Epoch: p.epochs["m"], Expiry: new(uint32(0))}}})
+		},
+		"expiry": func(p *pool) {
+			p.admin("a", &logpb.Item{Kind: &logpb.Item_Release{Release: &logpb.Release{Client: "m", Epoch: p.epochs["m"], Expiry: new(uint32(1))}}})
+			p.stamp += 2000
+			p.tick()
+		},
+		"node failure": func(p *pool) {
+			p.connect("a", &logpb.Claim{Client: "m", Window: p.window})
+			p.down("a")
+			p.up("a")
+			p.stamp += 3_600_000
+			p.tick()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newPool(t, ShareTopic, 1, 2)
+			var sent []string
+			for range 2 {
+				p.join("m")
+				p.has("m")
+				sent = append(sent, p.send(5, 1)...)
+				end(p)
+				p.send(1, 1) // Nobody subscribes.
+			}
+			if g := p.status(); g.Refused != 10 || g.Waiting != 0 || g.Cause != RefusedEnded || p.store.GroupsOf("job/#") != 0 || len(p.store.FailureQueues("g")) != 1 {
+				t.Fatalf("status: %+v", g)
+			}
+			wantValue(t, p.settle(0, math.MaxInt64, true), 0)
+			p.same()
+			p.join("new")
+			p.retryAll()
+			equal(t, "done", p.finishAll("new")["new"], sent)
+			p.unsubscribe("new")
+			wantValue(t, len(p.store.ShareFilters())+p.store.state.placeholders, 0)
+		})
+	}
+}
+
+func TestLongBacklogIsSetAsideWithoutACopy(t *testing.T) {
+	p := newPool(t, ShareFirst, 1, 1000, "m")
+	const count = 3 * maxEndCopies
+	for range 2 {
+		p.apply(p.publishes(count/2, 1))
+		p.endSession("m")
+		if copied := p.store.state.posOffset; copied > maxEndCopies+10 {
+			t.Errorf("the entry has used %d positions", copied)
+		}
+		p.join("m")
+	}
+	wantValue(t, p.status().Refused, count)
+	p.same()
+	p.retryAll()
+	done := p.finishAll("m")["m"]
+	wantValue(t, len(done), count)
+	for i, payload := range done {
+		wantValue(t, payload, fmt.Sprint(i))
+	}
+}
+
+func TestEndedGroupGoesWithItsLastMessage(t *testing.T) {
+	for name, remove := range map[string]func(p *pool){
+		"discarded": func(p *pool) { p.settle(0, math.MaxInt64, false) },
+		"too old":   func(p *pool) { p.trim(&logpb.Trim{Reason: TrimAge, All: math.MaxInt64}) },
+	} {
+		p := newPool(t, ShareSpread, 1, 2, "m")
+		p.send(5, 1)
+		p.endSession("m")
+		if remove(p); len(p.store.ShareFilters())+p.store.state.placeholders > 0 {
+			t.Errorf("%s: the group remains", name)
+		}
+	}
+}
+
+func TestSkippedJobOutlivesItsGroup(t *testing.T) {
+	p := newPool(t, ShareSpread, 1, 2, "m")
+	p.job("a.1")
+	p.admin("a", skipItem("m", p.epochs["m"], p.held("m")[0].Pos, session.OutSent))
+	p.unsubscribe("m")
+	p.endSession("m")
+	equal(t, "set aside", p.refused(), []string{"a.1 ended"})
+	p.same()
+}
+
+func TestTenantRemovalDeletesWhatItsGroupsSetAside(t *testing.T) {
+	r := newTape(t)
+	r.furnishTenant("acme")
+	worker := tenantClaim("acme", "worker").GetClaim()
+	_, epoch := r.connect("a", worker)
+	r.subscribe("a", worker.Client, epoch, 1, "$share/$acme:g/jobs")
+	_, epoch = r.connect("a", &logpb.Claim{Client: "pub"})
+	r.publish("a", "pub", epoch, "jobs", "job", 1)
+	r.mustApply(&logpb.Item{Kind: &logpb.Item_SessionEnd{SessionEnd: &logpb.SessionEnd{Client: worker.Client}}})
+	wantValue(t, len(r.store.ShareFiltersWithRefused()), 1)
+	r.removeTenant("acme")
+	wantValue(t, len(r.store.ShareFilters())+r.store.state.placeholders, 0)
+}

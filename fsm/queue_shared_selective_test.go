@@ -1,0 +1,194 @@
+package fsm
+
+import (
+	"fmt"
+	"math"
+	"strings"
+	"testing"
+
+	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/mqtt/codec"
+	"github.com/mqcluster/mqcluster/mqtt/session"
+)
+
+// readRules returns a command that lets a user read all but some filters.
+func readRules(user string, denied ...string) *logpb.Item {
+	put := &logpb.AclPut{Subject: auth.UserSubject(user)}
+	for _, filter := range denied {
+		put.Rules = append(put.Rules, &logpb.Rule{Action: uint32(auth.Subscribe), Filter: filter})
+	}
+	put.Rules = append(put.Rules, &logpb.Rule{Allow: true, Action: uint32(auth.Subscribe), Filter: "#"})
+	return &logpb.Item{Kind: &logpb.Item_AclPut{AclPut: put}}
+}
+
+// joinAs connects a member with a Reader, and subscribes it.
+func (p *pool) joinAs(member string, r *logpb.Reader, sub *logpb.Subscription) {
+	_, p.epochs[member] = p.connect("a", &logpb.Claim{Client: member, Expiry: session.Never, Window: p.window})
+	p.report(&logpb.SessionProgress{Client: member, Reader: r})
+	p.admin("a", &logpb.Item{Kind: &logpb.Item_Subscribe{Subscribe: &logpb.Subscribe{
+		Client: member, Epoch: p.epochs[member], Subscriptions: []*logpb.Subscription{sub}, Reader: r,
+	}}})
+}
+
+// joinDenied connects a member whose user may read all but some filters.
+func (p *pool) joinDenied(member string, denied ...string) {
+	p.admin("a", readRules(member, denied...))
+	p.joinAs(member, &logpb.Reader{User: member}, &logpb.Subscription{Filter: jobs, Qos: p.qos})
+}
+
+func (p *pool) tick() { p.apply(&logpb.Entry{Command: &logpb.Entry_Tick{Tick: &logpb.Tick{}}}) }
+
+// refused returns the payload and the cause of each message that is set aside.
+func (p *pool) refused() (all []string) {
+	for _, q := range p.failed() {
+		all = append(all, fmt.Sprint(string(q.Message.Payload), " ", CauseOfRefusal(q.Failure)))
+	}
+	return all
+}
+
+func forEachStrategy(t *testing.T, f func(t *testing.T, strategy ShareStrategy)) {
+	for _, strategy := range ShareStrategies() {
+		t.Run(string(strategy), func(t *testing.T) { f(t, strategy) })
+	}
+}
+
+func TestJobWaitsForTheMemberThatMayReadIt(t *testing.T) {
+	forEachStrategy(t, func(t *testing.T, strategy ShareStrategy) {
+		p := newPool(t, strategy, 2, 2)
+		p.joinDenied("all")
+		p.job("lab.1")
+		p.goes("all")
+		p.joinDenied("some", "job/lab")
+		p.job("lab.2", "open.1", "lab.3", "open.2")
+		equal(t, "done meanwhile", p.finishAll("some")["some"], []string{"open.1", "open.2"})
+		if g := p.status(); g.Waiting != 3 || g.Deferred < 2 || g.Refused != 0 {
+			t.Errorf("status: %+v", g)
+		}
+		if due, ok := p.store.Due(); ok && due <= p.stamp {
+			t.Error("the waiting jobs keep the leader busy")
+		}
+		p.joinDenied("all")
+		for _, q := range p.held("all") {
+			wantValue(t, q.Failure.GetAttempts(), 0)
+		}
+		equal(t, "done on its return", p.finishAll("all")["all"], []string{"lab.1", "lab.2", "lab.3"})
+		p.same()
+	})
+}
+
+func TestJobThatNobodyMayReadIsSetAside(t *testing.T) {
+	forEachStrategy(t, func(t *testing.T, strategy ShareStrategy) {
+		p := newPool(t, strategy, 1, 2)
+		p.joinDenied("away")
+		p.goes("away")
+		p.joinDenied("m", "job/lab")
+		p.job("lab.1")
+		p.admin("a", readRules("away", "job/lab"))
+		p.job("lab.2", "open.1")
+		equal(t, "set aside", p.refused(), []string{"lab.1 denied", "lab.2 denied"})
+		wantValue(t, p.settle(0, math.MaxInt64, true), 2)
+		wantValue(t, p.status().Cause, RefusedDenied)
+		p.admin("a", readRules("m"))
+		wantValue(t, p.settle(0, math.MaxInt64, true), 2)
+		equal(t, "done", p.finishAll("m")["m"], []string{"open.1", "lab.1", "lab.2"})
+		p.same()
+	})
+}
+
+func TestRuleThatDeniesTheWholeGroupSetsNothingAside(t *testing.T) {
+	p := newPool(t, ShareSpread, 1, 2)
+	p.joinDenied("m")
+	p.admin("a", readRules("m", "job/#"))
+	p.job("a.1")
+	p.has("m")
+	p.admin("a", readRules("m"))
+	p.has("m", "a.1")
+}
+
+func TestReturningMemberGivesBackWhatItMayNoLongerRead(t *testing.T) {
+	p := newPool(t, ShareFirst, 1, 5)
+	p.joinDenied("m")
+	p.job("open.1", "lab.1", "open.2")
+	p.goes("m")
+	deny := &logpb.Rule{Action: uint32(auth.Subscribe), Filter: "job/lab"}
+	p.admin("a", &logpb.Item{Kind: &logpb.Item_AclPut{AclPut: &logpb.AclPut{Subject: auth.UserSubject("m")}}})
+	token := &logpb.Bearer{Rules: []*logpb.Rule{deny, {Allow: true, Action: uint32(auth.Subscribe), Filter: "#"}}}
+	p.joinAs("m", &logpb.Reader{User: "m", Bearer: token}, &logpb.Subscription{Filter: jobs, Qos: 1})
+	p.has("m", "open.1", "open.2")
+	equal(t, "set aside", p.refused(), []string{"lab.1 denied"})
+	p.same()
+}
+
+func TestJobIsSetAsideOnlyAboveTheMaximumPacketSize(t *testing.T) {
+	for _, size := range []int{20, 200} {
+		p, fits := newPool(t, ShareSpread, 1, 5), "a."+strings.Repeat("x", size)
+		limit := codec.PublishSize(5, &session.Message{Topic: "job/a", Payload: []byte(fits)},
+			codec.PublishOptions{QoS: 1, PacketID: 1, Alias: 1, SubscriptionIDs: []uint32{300}})
+		p.admin("a", readRules("m"))
+		p.joinAs("m", &logpb.Reader{User: "m", MaxPacket: uint32(limit), TopicAliases: true}, &logpb.Subscription{Filter: jobs, Qos: 1, Id: 300})
+		p.job(fits+"x", fits)
+		p.has("m", fits)
+		equal(t, "set aside", p.refused(), []string{fits + "x too_large"})
+	}
+}
+
+// Each job is stored once when it is published, at most once when it is deferred, and once for its member.
+func TestDeniedJobsCostNoMoreThanTwoMoves(t *testing.T) {
+	forEachStrategy(t, func(t *testing.T, strategy ShareStrategy) {
+		const count = 600
+		p := newPool(t, strategy, 1, 50)
+		p.joinDenied("all")
+		p.joinDenied("some", "job/lab")
+		p.goes("all")
+		filters := map[*filter]bool{}
+		for i := range count / 2 {
+			p.job(fmt.Sprint("lab.", i), fmt.Sprint("open.", i))
+		}
+		for i := range 6 {
+			p.goes("some") // A member that returns with the same access is no reason to read the deferred jobs again.
+			if p.joinDenied("some", "job/lab"); i == 5 {
+				wantValue(t, len(p.finishAll("some")["some"]), count/2)
+			}
+			for _, m := range p.store.state.groups[jobs].memberList() {
+				filters[m.sub.filter] = m.sess.rec.Deferral != nil
+			}
+		}
+		deferred := uint64(0)
+		for f, isDeferred := range filters {
+			if isDeferred && f.posted.Load() > 50 { // The others had the jobs of the member that went.
+				deferred += f.posted.Load()
+			}
+		}
+		wantValue(t, deferred, count/2)
+		p.joinDenied("all")
+		wantValue(t, len(p.finishAll("all")["all"]), count/2)
+	})
+}
+
+func TestQoS0GoesToAMemberThatMayReadIt(t *testing.T) {
+	forEachStrategy(t, func(t *testing.T, strategy ShareStrategy) {
+		p := newPool(t, strategy, 0, 2)
+		p.joinDenied("some", "job/lab/#")
+		p.joinDenied("all")
+		for i := range 20 {
+			topic := fmt.Sprint("job/lab/", i)
+			wantValue(t, p.store.PickMembers(topic, topic, func(string) bool { return true })[0].Client, "all")
+			p.publish("b", "pub", p.publisher, topic, "", uint32(i%2))
+			for _, e := range p.events {
+				if e.Kind == EventMessage {
+					wantValue(t, e.Picks[0].Client, "all")
+				}
+			}
+		}
+	})
+}
+
+func TestDowngradedMemberGivesItsJobsBack(t *testing.T) {
+	p := newPool(t, ShareSpread, 1, 2, "m1")
+	sent := p.send(2, 1)
+	p.join("m2")
+	p.subscribe("a", "m1", p.epochs["m1"], 0, jobs)
+	p.has("m2", sent...)
+	p.same()
+}
