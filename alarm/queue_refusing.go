@@ -6,6 +6,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 )
 
 const queueRefusing = "queue_refusing"
@@ -16,14 +17,18 @@ func checkRefusingQueues(add addFunc, full fsm.FullQueues) {
 	if len(full) == 0 {
 		return
 	}
-	level := api.AlarmWarning
-	if slices.Contains(slices.Collect(maps.Values(full)), "") {
-		level = api.AlarmCritical
-	}
 	const maxNamed = 3
-	var names []phrase
-	for _, name := range slices.Sorted(maps.Keys(full))[:min(len(full), maxNamed)] {
-		names = append(names, named(name))
+	level, names := api.AlarmWarning, []phrase(nil)
+	for _, key := range slices.Sorted(maps.Keys(full)) {
+		name := named(key)
+		if tenant, queue := tenancy.SplitClientID(key); tenant != "" {
+			level, name = api.AlarmCritical, say("%s for tenant %s", named(queue), tenant)
+		} else if full[key] == "" {
+			level = api.AlarmCritical
+		}
+		if len(names) < maxNamed {
+			names = append(names, name)
+		}
 	}
 	add(level, queueRefusing, "", "Publishes are refused, because there is no more room for the queue of %s: repair the connector's target or start the group's workers, and retry or clear their rejected messages. To gain time, enlarge the volumes, or raise queue.total_bytes or the tenant's quota.",
 		someOf(names, len(full)))

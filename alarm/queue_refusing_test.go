@@ -26,3 +26,12 @@ func TestRefusingQueuesAreNamed(t *testing.T) {
 		}
 	}
 }
+
+func TestQueueOfTheParkThatRefusesOneTenantIsCritical(t *testing.T) {
+	got, text := "", ""
+	checkRefusingQueues(func(level, _, _, format string, args ...any) { got, text = level, say(format, args...).en },
+		fsm.FullQueues{"$tenant/acme/$connect/db": "acme"})
+	if got != api.AlarmCritical || !strings.Contains(text, "for tenant acme") || strings.Contains(text, "$tenant") {
+		t.Errorf("%s: %s", got, text)
+	}
+}

@@ -25,6 +25,15 @@ const (
 type QueueSpace struct {
 	Tenant     string `json:"tenant,omitempty"`
 	InMessages bool   `json:"in_messages,omitempty"`
+	// Protected selects the part for the connectors and share groups of the tenant, or of the park.
+	Protected bool `json:"protected,omitempty"`
+}
+
+func (s QueueSpace) contains(id fsm.QueueID) bool {
+	if s.Protected {
+		return id.Tenant == s.Tenant && (id.Connector != "" || id.Group != "")
+	}
+	return s.Tenant == "" || id.Tenant == s.Tenant
 }
 
 // SpaceShortage is a QueueSpace that is running out.
@@ -50,6 +59,7 @@ type SpaceState interface {
 	Alarms() fsm.Alarms
 	LargestQueues(inMessages bool) ([]fsm.LargeQueue, error)
 	Limits() fsm.Limits
+	ProtectedRooms() []fsm.ProtectedRoom
 	Stored() (messages, bytes int64, ok bool)
 	Tenants() fsm.Tenants
 }
@@ -110,6 +120,9 @@ func queueSpaces(store SpaceState) []SpaceShortage {
 			all = append(all, SpaceShortage{Space: QueueSpace{Tenant: t.Name}, Used: uint64(t.Used().QueueBytes), Limit: uint64(t.Quotas.GetQueueBytes())})
 		}
 	}
+	for _, r := range store.ProtectedRooms() {
+		all = append(all, SpaceShortage{Space: QueueSpace{Tenant: r.Tenant, InMessages: r.InMessages, Protected: true}, Used: r.Used, Limit: r.Limit})
+	}
 	return slices.DeleteFunc(all, func(s SpaceShortage) bool { return s.Limit == 0 })
 }
 
@@ -137,7 +150,7 @@ func (w *SpaceWatch) queuesIn(space QueueSpace, store SpaceState) (queues []fsm.
 		w.largest[space.InMessages], err = store.LargestQueues(space.InMessages)
 	}
 	for _, q := range w.largest[space.InMessages] {
-		if len(queues) < maxRememberedQueues && (space.Tenant == "" || q.ID.Tenant == space.Tenant) {
+		if len(queues) < maxRememberedQueues && space.contains(q.ID) {
 			queues = append(queues, q)
 		}
 	}

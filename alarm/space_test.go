@@ -22,6 +22,7 @@ type plannedSpace struct {
 	counting bool
 	records  fsm.Alarms
 	queues   []fsm.LargeQueue
+	rooms    []fsm.ProtectedRoom
 	measured int
 }
 
@@ -33,6 +34,8 @@ func (p *plannedSpace) Tenants() fsm.Tenants { return fsm.Tenants{} }
 func (p *plannedSpace) Stored() (messages, bytes int64, ok bool) {
 	return 1, int64(p.percent * onePercent), !p.counting
 }
+
+func (p *plannedSpace) ProtectedRooms() []fsm.ProtectedRoom { return p.rooms }
 
 func (p *plannedSpace) LargestQueues(bool) ([]fsm.LargeQueue, error) {
 	p.measured++
@@ -149,6 +152,26 @@ func TestSpaceAlarmNamesTheQueueThatGrows(t *testing.T) {
 	}
 	if got := poll(60, 24); got != "steady" {
 		t.Errorf("when nothing grows, the alarm names %q", got)
+	}
+}
+
+func TestRoomOfProtectedQueuesIsAnnouncedBeforeTheTotal(t *testing.T) {
+	p := &plannedSpace{percent: 40, queues: []fsm.LargeQueue{
+		{ID: fsm.QueueID{Session: "tablet"}, Held: fsm.SessionSet{Size: 900, Client: "tablet"}},
+		{ID: fsm.QueueID{Tenant: "acme", Group: "jobs"}, Held: fsm.SessionSet{Size: 850}},
+		{ID: fsm.QueueID{Connector: "db"}, Held: fsm.SessionSet{Size: 800}},
+	}}
+	p.rooms = []fsm.ProtectedRoom{{Used: 800, Limit: 1000}, {Tenant: "acme", Used: 850, Limit: 1000}, {Tenant: "beta", Used: 700, Limit: 1000}}
+	short, err := new(SpaceWatch).Poll(p, time.Unix(1e9, 0))
+	require.NoError(t, err)
+	all := spaceAlarms(Inputs{Fleet: &FleetCount{Space: short}})
+	if len(all) != 2 || recordKey(&all[0]) == recordKey(&all[1]) {
+		t.Fatalf("the alarms are %+v", all)
+	}
+	for i, want := range [][2]string{{"80% of the room for the park's", "connector db"}, {"85% of the room for the share groups of tenant acme", "jobs"}} {
+		if a := all[i]; a.Kind != queuesNearLimit || !strings.Contains(a.Text, want[0]) || !strings.Contains(a.Text, want[1]) {
+			t.Errorf("%s: %s", a.Kind, a.Text)
+		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package alarm
 
 import (
+	"path"
 	"strings"
 	"time"
 
@@ -24,13 +25,33 @@ const (
 
 // alarm returns the alarm about the space.
 func (s QueueSpace) alarm(level string, text phrase) api.Alarm {
+	about := ""
+	if s.InMessages {
+		about = "queue.total_messages"
+	}
 	switch {
+	case s.Protected && s.Tenant != "":
+		level, about = api.AlarmWarning, path.Join(s.Tenant, "share_groups", about)
+	case s.Protected:
+		about = path.Join("connectors", about)
 	case s.Tenant != "":
 		return newAlarm(api.AlarmWarning, tenantQuota, "", s.Tenant+"/"+fsm.QuotaQueueBytes, text)
-	case s.InMessages:
-		return newAlarm(level, queuesNearLimit, "", "queue.total_messages", text)
 	}
-	return newAlarm(level, queuesNearLimit, "", "", text)
+	return newAlarm(level, queuesNearLimit, "", about, text)
+}
+
+func (s QueueSpace) name() phrase {
+	switch {
+	case s.Protected && s.Tenant != "":
+		return say("the room for the share groups of tenant %s", s.Tenant)
+	case s.Protected:
+		return say("the room for the park's connectors and share groups")
+	case s.Tenant != "":
+		return say("the quota of tenant %s", s.Tenant)
+	case s.InMessages:
+		return say("queue.total_messages")
+	}
+	return say("queue.total_bytes")
 }
 
 // isSpaceAlarm reports whether an alarm comes from a SpaceWatch.
@@ -57,12 +78,7 @@ func spaceAlarms(f Inputs) (all []api.Alarm) {
 }
 
 func (s *SpaceShortage) alarm(policy *auth.Policy) api.Alarm {
-	limit, level, left := say("queue.total_bytes"), api.AlarmWarning, phrase{}
-	if s.Space.Tenant != "" {
-		limit = say("the quota of tenant %s", s.Space.Tenant)
-	} else if s.Space.InMessages {
-		limit = say("queue.total_messages")
-	}
+	limit, level, left := s.Space.name(), api.AlarmWarning, phrase{}
 	if s.Used < s.Limit && s.isFullWithin(maxTimeLeft, s.Growth) {
 		left = say(", and will fill it in about %s", roughDuration(time.Duration(float64(s.Limit-s.Used)/s.Growth)*time.Second))
 	}

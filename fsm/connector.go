@@ -280,7 +280,7 @@ func (ct *connectorTable) addQoS0Connectors(m *session.Message, from publisherIn
 			s := ct.sessions[client]
 			switch n := s.findSub(client); {
 			case slices.Contains(targets, n.filter), slices.Contains(dropped, s):
-			case !from.will && ct.dropIfFull(s):
+			case ct.dropIfFull(s, m.Publisher, from):
 				dropped = append(dropped, s)
 			default:
 				targets = append(targets, n.filter)

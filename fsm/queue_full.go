@@ -1,11 +1,13 @@
 package fsm
 
 import (
+	"cmp"
 	"encoding/json"
 	"slices"
 	"strings"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
 
@@ -16,8 +18,18 @@ import (
 const settingFullQueues = "queue.full"
 
 // FullQueues has the queues that take no new messages. A key is the ConnectorClient of a connector or the filter of a
-// share group, and its value is the tenant that owns the queue, or "" for the park.
+// share group, and its value is the tenant that owns the queue, or "" for the park. If a queue of the park is full for
+// one tenant only, the key is its name in the form of a client ID of that tenant, and the value is that tenant.
 type FullQueues map[string]string
+
+// refuses reports whether a queue is full for the publishers of a tenant, or of the park.
+func (full FullQueues) refuses(queue, tenant string) bool {
+	owner, isFull := full[queue]
+	if !isFull {
+		owner, isFull = full[tenancy.ClientID(tenant, queue)]
+	}
+	return isFull && (owner == "" || owner == tenant)
+}
 
 // FullQueues returns the queues that take no new messages. The result is read-only. It does not block.
 func (s *Store) FullQueues() FullQueues { return s.visible.Load().fullQueues }
@@ -64,16 +76,15 @@ func (s *Store) FullQueueFor(topic, publisher, tenant string) string {
 func (t *visibleState) findFullQueue(topic, publisher, tenant string) string {
 	for _, groups := range t.shared.Load().Match(nil, topic) {
 		for _, g := range groups {
-			owner, isFull := t.fullQueues[g.queueName()]
 			queues := func(m groupMember) bool { return m.isSubscribed() && m.sub.QoS > 0 }
-			if isFull && (owner == "" || owner == tenant) && slices.ContainsFunc(g.memberList(), queues) {
+			if t.fullQueues.refuses(g.queueName(), tenant) && slices.ContainsFunc(g.memberList(), queues) {
 				return g.queueName()
 			}
 		}
 	}
 	for name, c := range t.connectors {
 		client := ConnectorClient(name)
-		if _, isFull := t.fullQueues[client]; isFull && slices.ContainsFunc(c.Put.Subscriptions, func(n *logpb.Subscription) bool {
+		if t.fullQueues.refuses(client, tenant) && slices.ContainsFunc(c.Put.Subscriptions, func(n *logpb.Subscription) bool {
 			return n.Qos > 0 && (!n.NoLocal || publisher != client) && topics.Match(n.Filter, topic)
 		}) {
 			return ConnectorClient(name)
@@ -95,8 +106,11 @@ func (s *Store) HasReceived(client string, packetID uint16) (is bool) {
 
 // dropIfFull counts a QoS 0 message as dropped by the connector of s if its queue is full, and reports whether it is.
 // Such a message cannot be refused. Dropping it here lets it reach all its other receivers.
-func (ct *connectorTable) dropIfFull(s *sess) bool {
-	if _, isFull := ct.visible.fullQueues[s.client]; !isFull || ct.reached < LevelV070 {
+func (ct *connectorTable) dropIfFull(s *sess, publisher string, from publisherInfo) bool {
+	if len(ct.visible.fullQueues) == 0 || from.will || ct.reached < LevelV070 {
+		return false
+	}
+	if tenant, _ := tenancy.SplitClientID(publisher); !ct.visible.fullQueues.refuses(s.client, cmp.Or(tenant, from.apiTenant)) {
 		return false
 	}
 	l := ct.editLedger(s.ledger)

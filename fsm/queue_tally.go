@@ -94,6 +94,8 @@ type queueTotals struct {
 	// trimIndex is the Raft index of the last Trim for the cluster-wide limits, and collectedIndex is how far
 	// the collector has come. While the first is ahead, messages and bytes are too high.
 	trimIndex, collectedIndex atomic.Uint64
+	// rooms is what the Trimmer has last measured.
+	rooms atomic.Pointer[[]ProtectedRoom]
 }
 
 func (c *queueTotals) addMessage(size uint64) {

@@ -43,6 +43,9 @@ func (a *applier) applyTrim(c *logpb.Trim) {
 			from, to := s.cursorPos(), min(session.Pos(t.To), before)
 			if to > from && sparesJobs {
 				a.spareSharedMessages(s, to)
+				if a.reached >= LevelV070 {
+					to = s.posBeforeJobs(to, a.heldBy)
+				}
 			}
 			a.dropQueuedUpTo(s, to, c.Reason)
 			a.devices.recordTrim(s, from, c.Reason)
@@ -52,6 +55,23 @@ func (a *applier) applyTrim(c *logpb.Trim) {
 	if (c.Reason == TrimTotalMessages || c.Reason == TrimTotalBytes) && len(a.moved) > 0 {
 		a.stored.trimIndex.Store(a.index)
 	}
+}
+
+// posBeforeJobs lowers the position of a trim so that it drops no job that the member s could still return to its group.
+// One Raft entry returns only so many bytes, and the next trim continues.
+func (s *sess) posBeforeJobs(to session.Pos, heldBy func(groupMember) *heldMessages) session.Pos {
+	for _, n := range s.sharedSubs() {
+		if s.isPlaceholder() || !n.isShared() || n.QoS == 0 {
+			continue
+		}
+		canReassign := s.canReassign()
+		for _, held := range heldBy(groupMember{s, n}).list {
+			if canReassign(held.pos) {
+				to = min(to, held.pos-1)
+			}
+		}
+	}
+	return to
 }
 
 // dropQueuedUpTo discards the unacknowledged messages of s up to a position, by moving its cursor over them.

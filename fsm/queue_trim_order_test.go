@@ -289,9 +289,107 @@ func TestTenantCausesNoRefusalOutsideItself(t *testing.T) {
 	}
 }
 
+// Whether or not it counts as a flood, a tenant's traffic stops before the park's queue refuses anybody else.
+func TestTenantCannotFillAQueueOfThePark(t *testing.T) {
+	for name, stall := range map[string]func(budgetTape){
+		"connector":          func(r budgetTape) { r.mustApply(sinkOf("k", "#")) },
+		"connector for acme": func(r budgetTape) { r.mustApply(sinkOf("k", "acme/#")) },
+		"share group":        func(r budgetTape) { r.away("worker", "$share/g/#") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newBudgetTape(t, Level)
+			r.mustApply(tenantItem("acme", nil))
+			r.mustApply(tenantItem("beta", nil))
+			stall(r)
+			r.mustApply(sinkOf("other", "plant"))
+			r.flood("plant", 40)
+			r.publishAs("beta", 1, 1)
+			sent := 0
+			for ; sent < testBudget && r.store.FullQueueFor("acme/m", "", "acme") == ""; sent += 10 {
+				r.publishAs("acme", 1, 10)
+				r.settle()
+			}
+			if sent < 300 || sent > 330 { // The park has 469, and tenants may fill it to 352.
+				t.Errorf("acme is refused after %d messages", sent)
+			}
+			for _, c := range [][2]string{{"beta/m", "beta"}, {"acme/m", ""}, {"plant", ""}} {
+				if queue := r.store.FullQueueFor(c[0], "", c[1]); queue != "" {
+					t.Errorf("%s refuses %s from tenant %q", queue, c[0], c[1])
+				}
+			}
+			if rooms := r.store.ProtectedRooms(); len(rooms) != 1 || rooms[0].Limit != 352 || rooms[0].Used < 352 {
+				t.Errorf("the rooms are %+v", rooms)
+			}
+			r.set("queue.total_messages", "2000")
+			r.settle()
+			r.wantFull()
+		})
+	}
+}
+
+// publishAs publishes n messages for a tenant. They are large enough for its intakes to be checked now and then.
+func (r budgetTape) publishAs(tenant string, qos uint32, n int) {
+	for range n {
+		it := sizedMessage(tenant+"/m", floodCheckBytes/64, false)
+		it.Tenant, it.GetAdminPublish().Qos = tenant, qos
+		r.admin("a", it)
+	}
+}
+
+func TestQoS0MissesOnlyAConnectorThatIsFullForItsTenant(t *testing.T) {
+	r := newBudgetTape(t, Level)
+	r.mustApply(tenantItem("acme", nil))
+	r.mustApply(tenantItem("beta", nil))
+	r.mustApply(sinkOf("k", "#"))
+	r.publishAs("acme", 1, 360)
+	r.settle()
+	r.publishAs("acme", 0, 1)
+	r.publishAs("beta", 0, 2)
+	r.wantCounts(0, 362, 0, 0, 1)
+}
+
+func TestRoomsAreListedIfTenantsMakeThemSmall(t *testing.T) {
+	r := newBudgetTape(t, Level)
+	r.mustApply(tenantItem("acme", nil))
+	r.mustApply(sinkOf("k", "plant"))
+	r.mustApply(sinkOf("twin", "plant"))
+	r.away("$tenant/acme/worker", "$share/$acme:g/acme/jobs")
+	r.flood("plant", 100)
+	r.flood("acme/jobs", 200)
+	r.settle()
+	got := slices.SortedFunc(slices.Values(r.store.ProtectedRooms()), func(a, b ProtectedRoom) int { return len(a.Tenant) - len(b.Tenant) })
+	if want := []ProtectedRoom{{"", true, 100, 469}, {"acme", true, 200, 469}}; !slices.Equal(got, want) {
+		t.Errorf("the rooms are %+v, want %+v", got, want)
+	}
+}
+
+func TestTrimSparesMoreJobsThanOneEntryReturns(t *testing.T) {
+	const jobs = 6
+	r := newBudgetTape(t, Level)
+	_, epoch := r.connect("a", &logpb.Claim{Client: "worker", Expiry: session.Never})
+	r.subscribe("a", "worker", epoch, 1, "$share/g/jobs", "news")
+	for range jobs {
+		r.mustApply(sizedMessage("jobs", maxBulkBytes/4, false))
+	}
+	if held := len(r.queue("worker", 0)); held != jobs {
+		t.Fatalf("the member holds only %d jobs", held)
+	}
+	r.flood("news", 2*testBudget)
+	r.settle()
+	g, err := r.store.ShareGroup("$share/g/jobs")
+	require.NoError(t, err)
+	held := len(slices.DeleteFunc(r.queue("worker", 0), func(m string) bool { return len(m) < maxBulkBytes/4 }))
+	if int(g.Waiting)+held != jobs {
+		t.Errorf("%d jobs wait, and the member holds %d", g.Waiting, held)
+	}
+	r.wantQueued("worker", 900, testBudget)
+}
+
+const topicCount = 8
+
 // Queues of every kind fill at random, from publishers that obey refusals.
 func TestOrderAtTheTotalLimit(t *testing.T) {
-	const topicCount, maxBurst = 8, 40
+	const maxBurst = 40
 	for seed := range seed.Cases(uint64(6)) {
 		r, random := newBudgetTape(t, Level), rand.New(rand.NewPCG(seed, 0))
 		topicOf, protected, removed := map[string]string{}, map[string]bool{}, map[string]bool{}
@@ -354,7 +452,8 @@ func (r budgetTape) checkLoss(when, client string, topicOf map[string]string, pr
 		switch has := r.queued(other); {
 		case removed[other] && has > 0:
 			r.t.Fatalf("%s: %s has lost messages before %s, whose user was removed", when, client, other)
-		case !isHeld(topic) && has > r.queued(client)+len(topicOf): // The common size is rounded down for each.
+		case !isHeld(topic) && has >= r.queued(client)+topicCount:
+			// The common size is rounded down, so each of the other topics can free one message too many in place of this one.
 			r.t.Fatalf("%s: %s is trimmed to %d messages, while %s has %d", when, client, r.queued(client), other, has)
 		}
 	}

@@ -119,6 +119,7 @@ type trimPlanner struct {
 	// examined counts the sessions and messages that were measured. isUnsettled makes the next Plan measure again.
 	examined    int
 	isUnsettled bool
+	rooms       []ProtectedRoom
 }
 
 func (p *trimPlanner) close() error {

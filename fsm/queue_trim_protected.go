@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 )
 
 // This file measures the protected queues, those of connectors and share groups, and decides which are full.
@@ -73,31 +74,91 @@ func (p *trimPlanner) measureProtected(list []protectedBacklog) (sum [2]uint64, 
 	return sum, nil
 }
 
-// findFullQueues adds to full those of an owner's protected queues that must take no more. Once they have reached their
-// limit together, that is each queue that holds more than its equal part of a further sixteenth. So a short queue goes
-// on beside a stalled one, and many stalled ones stay bounded. A full queue stays so until there is clearly room again.
-func (p *trimPlanner) findFullQueues(full FullQueues, owner string, o *ownerBacklog, limits [2]uint64) error {
-	for unit, limit := range limits {
-		if o.protectedSum[unit] < trimTarget(limit) {
-			continue
-		}
-		_, used, err := p.indexProtected(o.protected, unit)
-		if err != nil {
-			return err
-		}
-		sizes := map[string]uint64{}
-		for _, b := range o.protected {
-			sizes[b.queue] += b.size[unit]
-		}
-		for name, size := range sizes {
-			_, wasFull := p.v.visible.fullQueues[name]
-			short := max(limit/16/uint64(len(sizes)), 1)
-			if used >= limit && size > short || wasFull && used >= trimTarget(limit) && size > short/2 {
-				full[name] = owner
+// queueSizes has the sizes of protected queues, or of the tenants' parts of them.
+type queueSizes map[fullEntry][2]uint64
+
+// fullEntry is a key of FullQueues and its value.
+type fullEntry struct{ key, tenant string }
+
+func (all queueSizes) add(e fullEntry, messages, bytes uint64) {
+	all[e] = [2]uint64{all[e][0] + messages, all[e][1] + bytes}
+}
+
+// measureTenantParts returns what each tenant has published into the protected queues of the park.
+func (p *trimPlanner) measureTenantParts(list []protectedBacklog) queueSizes {
+	parts := queueSizes{}
+	p.t.store.mu.Lock()
+	defer p.t.store.mu.Unlock()
+	for _, b := range list {
+		for tenant, in := range b.sub.filter.intakes {
+			if b.s.queuesAllOf(b.sub, in) && p.v.visible.tenants.Get(tenant) != nil {
+				parts.add(fullEntry{tenancy.ClientID(tenant, b.queue), tenant}, in.Messages, in.Bytes)
 			}
+		}
+		p.t.pauseLock(1 + len(b.sub.filter.intakes))
+	}
+	return parts
+}
+
+// ProtectedRoom is the space of the park's connectors and share groups, or of a tenant's groups. Refusals begin at its Limit.
+type ProtectedRoom struct {
+	Tenant      string
+	InMessages  bool
+	Used, Limit uint64
+}
+
+// ProtectedRooms returns the rooms in use that tenants make much smaller than the total limit or the quota. The result is
+// read-only, and valid only on the leader. It does not block.
+func (s *Store) ProtectedRooms() []ProtectedRoom {
+	v := s.visible.Load()
+	if rooms := v.stored.rooms.Load(); rooms != nil && v.tenants.Any() {
+		return *rooms
+	}
+	return nil
+}
+
+// findFullQueues adds to full those of an owner's protected queues that must take no more, and notes its rooms. Tenants
+// may fill only three quarters of the park's room, so that they cannot make it refuse everybody.
+func (p *trimPlanner) findFullQueues(full FullQueues, owner string, o *ownerBacklog, limits [2]uint64) (err error) {
+	queues, parts, whole := queueSizes{}, queueSizes{}, [2]uint64{p.limits.TotalMessages, p.limits.TotalBytes}
+	for _, b := range o.protected {
+		queues.add(fullEntry{b.queue, owner}, b.size[0], b.size[1])
+	}
+	if t := p.v.visible.tenants.Get(owner); t != nil {
+		whole[1] = min(whole[1], t.queueQuota())
+	} else {
+		parts = p.measureTenantParts(o.protected)
+	}
+	for unit, limit := range limits {
+		used, first := o.protectedSum[unit], limit
+		if len(parts) > 0 {
+			first -= limit / 4
+		}
+		if used > first/16 { // Below that, the overlap is not worth a sample.
+			if _, used, err = p.indexProtected(o.protected, unit); err != nil {
+				return err
+			}
+		}
+		p.markFull(full, queues, unit, used, limit)
+		p.markFull(full, parts, unit, used, first)
+		if used > 0 && whole[unit] != NoLimit && first < whole[unit]-whole[unit]/8 {
+			p.rooms = append(p.rooms, ProtectedRoom{Tenant: owner, InMessages: unit == 0, Used: used, Limit: first})
 		}
 	}
 	return nil
+}
+
+// markFull adds to full, once a limit is reached, each queue that holds more than its equal part of a further sixteenth. So
+// a short queue goes on beside a stalled one, and many stalled ones stay bounded. A full queue stays so until there is
+// clearly room again.
+func (p *trimPlanner) markFull(full FullQueues, sizes queueSizes, unit int, used, limit uint64) {
+	for e, size := range sizes {
+		_, wasFull := p.v.visible.fullQueues[e.key]
+		short := max(limit/16/uint64(len(sizes)), 1)
+		if used >= limit && size[unit] > short || wasFull && used >= trimTarget(limit) && size[unit] > short/2 {
+			full[e.key] = e.tenant
+		}
+	}
 }
 
 // planFullQueues plans the change of the FullQueues. Below LevelV070 there is none, because older nodes would not refuse
@@ -115,6 +176,7 @@ func (p *trimPlanner) planFullQueues(owners map[string]*ownerBacklog, limits map
 			}
 		}
 	}
+	p.t.counts.rooms.Store(new(p.rooms))
 	if !maps.Equal(full, p.v.visible.fullQueues) {
 		p.t.fullChange, p.isUnsettled = full.command(), true
 	}

@@ -61,8 +61,10 @@ func (tt *tenantTable) checkIntakes(t *Tenant, db pebble.Reader) {
 		isKept := false
 		if in.filter != nil {
 			for s, n := range in.filter.subs {
-				if s.queuesAllOf(n, in) && in.filter.belongsToPark(s) && s.queuesForOthers(t) {
-					isKept, targets[floodTarget{client: s.client}] = true, true
+				if s.queuesAllOf(n, in) && in.filter.belongsToPark(s) {
+					if isKept = true; s.queuesForOthers(t) {
+						targets[floodTarget{client: s.client}] = true
+					}
 				}
 			}
 		} else if s := tt.histories.streams.byID[in.Stream]; s != nil && s.Trimmed.Pos < in.First {

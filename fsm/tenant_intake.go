@@ -9,8 +9,8 @@ import (
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
 
-// This file counts what each tenant adds to the park's queues and histories, for tenant_flood.go. Each node counts for
-// itself, under the apply lock. Nothing here is stored, and what apply stores does not depend on it.
+// This file counts what each tenant adds to the park's queues and histories, for tenant_flood.go and measureTenantParts.
+// Each node counts for itself, under the apply lock. Nothing here is stored, and what apply stores does not depend on it.
 
 // A tenant's intakes are checked whenever they have grown by one of these.
 const (
