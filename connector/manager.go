@@ -49,6 +49,7 @@ type State interface {
 	Holder(client string) fsm.Holder
 	Limits() fsm.Limits
 	Moments(positions []session.Pos) (map[session.Pos]int64, error)
+	Reached() uint32
 	Session(client string) *logpb.Session
 	Stamp() int64
 	Stored() (messages, bytes int64, ok bool)

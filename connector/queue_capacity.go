@@ -25,8 +25,8 @@ type limitUsage struct {
 // capacity lists the limits that a message must fit under when it is moved into a queue.
 type capacity []limitUsage
 
-// queueCapacity returns the limits for a connector's main or rejected queue, whose session is client. The
-// cluster-wide limits count too, because a moved message is stored twice until the old copy is collected.
+// queueCapacity returns the limits for a connector's main or rejected queue, whose session is client. Below
+// LevelV070, the cluster-wide limits count too, because the leader may drop the connector's messages at those.
 func (m *Manager) queueCapacity(rec *logpb.Connector, client string) (capacity, error) {
 	has, err := m.Store.Backlogs([]string{client})
 	if err != nil {
@@ -42,15 +42,17 @@ func (m *Manager) queueCapacity(rec *logpb.Connector, client string) (capacity, 
 		g.fullText = fmt.Sprintf("a retry fills the queue to at most 90%% of queue.%s (%d): retry again after the connector has delivered some messages, or raise the limit", key, limit)
 		return g
 	}
+	all := capacity{own(has[0].Messages, rec.Put.MaxMessages, "max_messages", false), own(has[0].Bytes, rec.Put.MaxBytes, "max_bytes", true)}
+	if m.Store.Reached() >= fsm.LevelV070 {
+		return all, nil // A skip or a retry may be the only way to empty a full queue.
+	}
 	const total = "the cluster is too close to its queue.total_%s limit (%d): repeat the command in a moment, or raise the setting"
 	limits := m.Store.Limits()
 	messages, bytes, _ := m.Store.Stored() // Nothing is trimmed while the totals are unknown.
-	return capacity{
-		own(has[0].Messages, rec.Put.MaxMessages, "max_messages", false),
-		own(has[0].Bytes, rec.Put.MaxBytes, "max_bytes", true),
+	return append(all, capacity{
 		{used: uint64(max(messages, 0)), limit: limits.TotalMessages, fullText: fmt.Sprintf(total, "messages", limits.TotalMessages)},
 		{used: uint64(max(bytes, 0)), limit: limits.TotalBytes, inBytes: true, fullText: fmt.Sprintf(total, "bytes", limits.TotalBytes)},
-	}, nil
+	}...), nil
 }
 
 // reserve counts a message against each limit. It returns "", or the text of the first that it would exceed.

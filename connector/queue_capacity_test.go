@@ -54,15 +54,24 @@ func TestMovesStopAtTheByteLimit(t *testing.T) {
 	}
 }
 
-func TestRoomOfTheCluster(t *testing.T) {
-	d := newDesk(t, limitedSink(""))
-	r, err := d.queueCapacity(&logpb.Connector{Put: &logpb.ConnectorPut{Name: "k"}}, fsm.RefusedClient("k"))
-	if err != nil {
-		t.Fatal(err)
+// beforeV070 is a store whose cluster still has a member of release 0.6.0.
+type beforeV070 struct{ State }
+
+func (beforeV070) Reached() uint32 { return fsm.LevelV070 - 1 }
+
+func TestMovesAtTheTotalLimit(t *testing.T) {
+	d := crowded(t, "", 20)
+	d.apply(&logpb.Item{Kind: &logpb.Item_SettingPut{SettingPut: &logpb.SettingPut{Key: "queue.total_messages", Value: "1"}}})
+	d.Store = beforeV070{d.store}
+	if step := d.take(d.SkipStep(d.rec(), 20, everything)); step.Moved > 1 || !strings.Contains(step.Full, "queue.total_messages") {
+		t.Errorf("during an upgrade, a skip moves %d (%s)", step.Moved, step.Full)
 	}
-	r[2].used = d.Store.Limits().TotalMessages - 1
-	if first, second := r.reserve("a", nil, nil), r.reserve("a", nil, nil); first != "" || !strings.Contains(second, "queue.total_messages") {
-		t.Errorf("%q, then %q", first, second)
+	d.Store = d.store
+	if step := d.take(d.SkipStep(d.rec(), 10, everything)); step.Moved != 10 || step.Full != "" {
+		t.Errorf("a skip moves %d (%s)", step.Moved, step.Full)
+	}
+	if step := d.take(d.RetryStep(d.rec(), everything)); step.Moved < 10 || step.Full != "" {
+		t.Errorf("a retry moves %d (%s)", step.Moved, step.Full)
 	}
 }
 
