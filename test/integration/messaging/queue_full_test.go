@@ -81,3 +81,58 @@ func TestFullShareGroupRefusesItsPublishers(t *testing.T) {
 		}
 	})
 }
+
+// TestEveryWayIntoAFullQueueIsRefused: QoS 2, an import and a bridge are refused too, and none loses or repeats a message.
+func TestEveryWayIntoAFullQueueIsRefused(t *testing.T) {
+	inprocess.Test(t, func(t *testing.T) {
+		c, remote := harness.NewCluster(t, harness.Options{Nodes: 1}), harness.NewCluster(t, harness.Options{Nodes: 1})
+		n := c.Nodes[0]
+		n.CLI("setting", "set", "queue.total_messages", "32")
+		c.SetConnector("in", "mqtt: {address: 'tcp://%s', topics: [jobs in 1]}", remote.Nodes[0].Plain)
+		worker := n.Connect(harness.Persistent("worker", 3600))
+		worker.Sub(rawmqtt.Sub("$share/g/jobs", 1))
+		worker.Disconnect(0)
+
+		// Each message has the packet ID of the one before, which the store may not have freed yet.
+		const jobs = 30
+		p := n.Connect(harness.Clean("publisher"))
+		publish := func() byte {
+			ack, err := p.PublishAcked(rawmqtt.Publish{Topic: "jobs", QoS: 2, ID: 1})
+			setup.Must(t, err)
+			return ack.Reason
+		}
+		for range jobs {
+			if reason := publish(); reason != 0 {
+				t.Fatalf("a job is refused with %#x although there is room", reason)
+			}
+		}
+		awaitRefusing(n, 1)
+		_, err := p.PublishAcked(rawmqtt.Publish{Topic: "other", QoS: 2, ID: 1})
+		setup.Must(t, err)
+		if reason := publish(); reason != 0x97 {
+			t.Errorf("QoS 2 gets %#x", reason)
+		}
+
+		v3 := harness.Clean("v3")
+		v3.Version = 4
+		old := n.Connect(v3)
+		setup.Must(t, old.Send(append(rawmqtt.Publish{Topic: "other", QoS: 1, ID: 1}.Packet(4), rawmqtt.Publish{Topic: "jobs", QoS: 1, ID: 2}.Packet(4)...)))
+		if _, err := old.Await(rawmqtt.PUBACK, 1); err != nil {
+			t.Errorf("the message before a refused one is not acknowledged: %v", err)
+		}
+
+		imported, err := n.AdminOf("").Import(inprocess.Context(t), api.ImportBatch{
+			Retained: []api.ImportMessage{{Topic: "jobs", Payload: []byte("x"), QoS: 1}, {Topic: "other", Payload: []byte("x"), QoS: 1}},
+		})
+		setup.Must(t, err)
+		if got := imported.Retained; got[0].State != api.ImportFailed || got[1].State != api.ImportNew {
+			t.Errorf("the import has the outcomes %+v", got)
+		}
+
+		const refusals = `mqcluster_broker_refusals_total{reason="queue_refusing"}`
+		before := n.Metric(refusals)
+		harness.ConnectPublisher(t, remote.Nodes[0].Plain).Pub("jobs", 1, false, "bridged")
+		harness.Await(t, harness.Patience, func() bool { return n.Metric(refusals) > before }, func() string { return "the bridge is not refused" })
+		n.Connect(harness.Persistent("worker", 3600)).Messages(jobs+1, harness.Patience)
+	})
+}
