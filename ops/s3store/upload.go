@@ -17,10 +17,10 @@ import (
 
 const (
 	// A part is how much of a file is in memory at a time. S3 sets maxParts, and the file's size is not known in advance, so
-	// the parts become large after the first smallParts (11.7 GiB). That allows 1,074 GiB.
+	// the parts become large after the first smallParts (64 GiB). That allows 516 GiB.
 	smallPartSize = 8 << 20
-	largePartSize = 128 << 20
-	smallParts    = 1500
+	largePartSize = 256 << 20
+	smallParts    = 8192
 	maxParts      = 10_000
 	// abortTimeout limits the removal of a failed upload, which Prepare repeats.
 	abortTimeout = 5 * time.Second
