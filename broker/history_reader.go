@@ -102,6 +102,19 @@ func (pl *clientReplays) needsWriter() bool {
 // replayWindow returns how much of a client's window its replays may fill.
 func replayWindow(window int) int { return max(window*3/4, 1) }
 
+// room returns how many more messages the replay may send. The limit guards against a client that acknowledges every
+// message except the first.
+func (p *historyReplay) room(window int) int { return 2*window - p.sent.len() }
+
+// leastRoom returns how many more messages each of the replays may send.
+func (pl *clientReplays) leastRoom(window int) int {
+	least := window
+	for _, p := range pl.all {
+		least = min(least, p.room(window))
+	}
+	return least
+}
+
 // discardBuffered frees the replays' buffered messages when the connection closes, and keeps their cursors.
 func (pl *clientReplays) discardBuffered() {
 	if pl == nil {
@@ -294,8 +307,7 @@ func (p *historyReplay) enqueueNext(w replayWriter, window int) bool {
 		p.rewind() // The replay continues here if the permission returns.
 		return false
 	}
-	// The limit on sent guards against a client that acknowledges every message except the first.
-	for p.ready.len() > 0 && p.sent.len() < 2*window {
+	for p.ready.len() > 0 && p.room(window) > 0 {
 		r := p.popReady()
 		m, lost := p.newOutMessage(w, &r.Record)
 		if m.m != nil {

@@ -74,7 +74,7 @@ func (o *outgoing) sendableCount(from readSource, window int) int {
 		from == fromHistory && (o.behind || o.retained.isActive() || o.replays.count > 0):
 		return 0
 	case from == fromHistory:
-		window = replayWindow(window)
+		return min(replayWindow(window)-o.inflight.len(), o.replays.leastRoom(window))
 	}
 	return window - o.inflight.len()
 }

@@ -216,6 +216,28 @@ func testUnacknowledgingFleetHoldsUpNobody(t *testing.T) {
 	}
 }
 
+// A replay pauses two windows after a message that is not acknowledged, although the client's window is open.
+func TestPausedReplayHoldsUpNobody(t *testing.T) { onVirtualTime(t, testPausedReplayHoldsUpNobody) }
+func testPausedReplayHoldsUpNobody(t *testing.T) {
+	const window = 4
+	n := sharing(t, Config{MaxBacklog: fleetBudget})
+	n.c.commit(&logpb.Item{Kind: &logpb.Item_HistoryPut{HistoryPut: &logpb.HistoryPut{Name: "p", Filters: []string{"p/#"}, MaxBytes: 1 << 30}}})
+	sent := connect(t, n, 5, "publisher").publishNumbered("p/image", 2*window+1, 400_000)
+	device := connect(t, n, 5, "d", receiveMaximum(window)).subscribe(sub("$history/earliest/+/p/#", 1))
+	first := device.expect(packets.Publish)
+	for range 2*window - 1 {
+		device.message()
+	}
+	time.Sleep(2 * grantTimeout)
+	if synctest.Wait(); n.broker.reads.reservedBytes() > 0 {
+		t.Error("a paused replay holds memory for which others could wait")
+	}
+	device.send(&packets.Packet{FixedHeader: packets.FixedHeader{Type: packets.Puback}, PacketID: first.PacketID})
+	if got := device.message(); string(got.Payload) != sent[2*window] {
+		t.Errorf("the replay goes on with %.20q", got.Payload)
+	}
+}
+
 func TestFleetSharesTheMessagesInFlight(t *testing.T) {
 	onVirtualTime(t, testFleetSharesTheMessagesInFlight)
 }
