@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -20,6 +21,12 @@ import (
 // verbs runs command lines at a node that pretends, and returns what they print.
 func verbs(t *testing.T) func(args ...string) (out, errs string, code int) {
 	t.Helper()
+	return verbsWith(t, fakeApp().In, func(*api.Operations) {})
+}
+
+// verbsWith is verbs with a standard input, at a node to which extend adds operations.
+func verbsWith(t *testing.T, in io.Reader, extend func(*api.Operations)) func(args ...string) (out, errs string, code int) {
+	t.Helper()
 	dir, err := os.MkdirTemp("", "mq") // a socket's path is short
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
@@ -29,13 +36,14 @@ func verbs(t *testing.T) func(args ...string) (out, errs string, code int) {
 	operations.Clients = api.Clients{
 		SessionPage: s.SessionPage, EndSession: s.EndSession, ShowSession: s.ShowSession, KickClient: s.KickClient, PurgeSession: s.PurgeSession,
 	}
+	extend(&operations)
 	server, err := admin.Open(t.Context(), admin.Config{Socket: socket}, admin.Deps{Operations: operations, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = server.Close() })
 	return func(args ...string) (string, string, int) {
 		var out, errs bytes.Buffer
 		app := fakeApp()
-		app.Out, app.Err, app.Env = &out, &errs, []string{"MQCLUSTER_ADMIN_SOCKET=" + socket}
+		app.In, app.Out, app.Err, app.Env = in, &out, &errs, []string{"MQCLUSTER_ADMIN_SOCKET=" + socket}
 		code := app.Main(t.Context(), args)
 		return out.String(), errs.String(), code
 	}

@@ -153,6 +153,7 @@ message expires. A message that is replaced while the command runs is kept.`,
 			r.Timeout = bulkTimeout
 		}
 		if *dryRun || q.OlderThan != "" && !*yes {
+			counted := time.Now()
 			found, err := cli.Fetch(cmd, r, func(ctx context.Context, c *api.Client) (api.RetainedCount, error) {
 				return c.CountRetained(ctx, q)
 			})
@@ -169,6 +170,7 @@ message expires. A message that is replaced while the command runs is kept.`,
 			if err := r.ConfirmByCount("this "+what, "topics", found.Count); err != nil {
 				return err
 			}
+			q.OlderThan = extendAge(q.OlderThan, time.Since(counted))
 		}
 		return r.Call(cmd, func(ctx context.Context, c *api.Client) error { return clearRetained(ctx, r, c, q) })
 	}

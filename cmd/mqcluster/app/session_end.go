@@ -10,6 +10,7 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/units"
 )
 
 // bulkTimeout replaces the default of --timeout in a command that may delete millions of objects.
@@ -66,6 +67,7 @@ func endSessions(cmd *cobra.Command, r *cli.Remote, q api.SessionSelection, yes 
 		r.Timeout = bulkTimeout
 	}
 	if q.DryRun || !yes {
+		counted := time.Now()
 		found, err := cli.Fetch(cmd, r, func(ctx context.Context, c *api.Client) (api.SessionsEnded, error) {
 			return c.EndSessions(ctx, api.SessionSelection{User: q.User, AwayFor: q.AwayFor, DryRun: true})
 		})
@@ -76,6 +78,7 @@ func endSessions(cmd *cobra.Command, r *cli.Remote, q api.SessionSelection, yes 
 		if err := r.ConfirmByCount("this "+what, "sessions", found.Ended); err != nil {
 			return err
 		}
+		q.AwayFor = extendAge(q.AwayFor, time.Since(counted))
 	}
 	return r.Call(cmd, func(ctx context.Context, c *api.Client) error {
 		stop := cli.NewProgress(r.Err).CountDown(ctx, "sessions", func(ctx context.Context) (int, error) {
@@ -89,6 +92,13 @@ func endSessions(cmd *cobra.Command, r *cli.Remote, q api.SessionSelection, yes 
 		stop()
 		return r.ShowChangeAs(ended, ended.Change, err, describeEnded("ended", ended))
 	})
+}
+
+// extendAge adds to the least age of a selection the time that a confirmation took. The selection then includes nothing that
+// was not counted, such as a fleet that lost its network meanwhile. age is the value of a DurationTextFlag.
+func extendAge(age string, elapsed time.Duration) string {
+	least, _ := units.ParseDuration(age) // It is 0 without the flag.
+	return units.FormatDuration(least + elapsed.Truncate(time.Millisecond))
 }
 
 func describeEnded(verb string, e api.SessionsEnded) string {

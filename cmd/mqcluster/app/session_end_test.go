@@ -1,8 +1,15 @@
 package app
 
 import (
+	"context"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/internal/units"
+	"github.com/mqcluster/mqcluster/test/support/require"
+	"github.com/mqcluster/mqcluster/test/support/terminal"
 )
 
 // The node of verbs lacks the operations that select what to delete, like one of 0.6.0.
@@ -30,6 +37,47 @@ func TestUnclearSelectionIsAUsageError(t *testing.T) {
 	} {
 		if _, errs, code := run(strings.Fields(command)...); code != 2 {
 			t.Errorf("%s: exit code %d: %s", command, code, errs)
+		}
+	}
+}
+
+// What goes offline or reaches the age between the count and the confirmation was not confirmed.
+func TestOnlyWhatWasCountedIsDeleted(t *testing.T) {
+	const typing = 20 * time.Millisecond
+	person, program := terminal.Open(t)
+	confirm := func() error {
+		time.Sleep(typing)
+		_, err := person.WriteString("3\n")
+		return err
+	}
+	ages := make(chan string, 1)
+	run := verbsWith(t, program, func(o *api.Operations) {
+		o.EndSessions = func(_ context.Context, q api.SessionSelection) (api.SessionsEnded, error) {
+			if q.DryRun {
+				return api.SessionsEnded{Ended: 3}, confirm()
+			}
+			ages <- q.AwayFor
+			return api.SessionsEnded{Ended: 3}, nil
+		}
+		o.CountRetained = func(context.Context, api.RetainedCountQuery) (api.RetainedCount, error) {
+			return api.RetainedCount{Count: 3}, confirm()
+		}
+		o.ClearOldRetained = func(_ context.Context, q api.OldRetained) (api.RetainedCleared, error) {
+			ages <- q.OlderThan
+			return api.RetainedCleared{Cleared: 3}, nil
+		}
+	})
+	for command, given := range map[string]time.Duration{
+		"session end --user app": 0, "session end --away-for 7d": 7 * 24 * time.Hour, "retained clear # --older-than 1h": time.Hour,
+	} {
+		began := time.Now()
+		if _, errs, code := run(strings.Fields(command)...); code != 0 {
+			t.Fatalf("%s: exit code %d: %s", command, code, errs)
+		}
+		age, err := units.ParseDuration(<-ages)
+		require.NoError(t, err)
+		if age < given+typing || age > given+time.Since(began) {
+			t.Errorf("%s deletes from an age of %v", command, age)
 		}
 	}
 }
