@@ -120,6 +120,7 @@ tests:
     input_series:
       - {series: 'mqcluster_queue_dropped_total{instance="a",reason="messages"}', values: '0x10 40x20'}
       - {series: 'mqcluster_queue_dropped_total{instance="a",reason="age"}', values: '7x30'}
+      - {series: 'mqcluster_queue_dropped_total{instance="a",reason="unsubscribed"}', values: '0+5x30'} # no fault
       - {series: 'mqcluster_queue_stored_messages{instance="a"}', values: '90x30'}
       - {series: 'mqcluster_queue_stored_bytes{instance="a"}', values: '10x30'}
       - {series: 'mqcluster_queue_limit{instance="a",limit="total_messages"}', values: '100x30'}

@@ -257,9 +257,9 @@ groups:
       - alert: MqclusterQueuesGiveUp
         expr: |
           sum by (job, namespace, cluster, mqcluster, reason) (
-            increase(mqcluster_queue_dropped_total[10m])
+            increase(mqcluster_queue_dropped_total{reason!~"session_ended|unsubscribed|retained_expired|purged|delayed_cancelled"}[10m])
               * on (job, namespace, cluster, instance) group_left (mqcluster) mqcluster:member
-            or on (job, namespace, cluster, instance) increase(mqcluster_queue_dropped_total[10m])
+            or on (job, namespace, cluster, instance) increase(mqcluster_queue_dropped_total{reason!~"session_ended|unsubscribed|retained_expired|purged|delayed_cancelled"}[10m])
           ) > 0
         for: 0m
         labels:
