@@ -122,6 +122,15 @@ func TestGuaranteesAreTestedByDefault(t *testing.T) {
 	}
 }
 
+// TestEveryDeletionHasATest compares the guarantees' table of deletions with the table of its tests.
+func TestEveryDeletionHasATest(t *testing.T) {
+	rows := captures(regexp.MustCompile(`(?m)^\| (D\d+) \|`), read(t, "docs/reference/guarantees.md"))
+	tested := captures(regexp.MustCompile("(?m)^\\| (D\\d+) \\|.*`Test\\w+`"), read(t, "docs/internals/guarantee-tests.md"))
+	if len(rows) == 0 || !slices.Equal(rows, tested) {
+		t.Errorf("the guarantees have the rows %v, and tests are named for %v", rows, tested)
+	}
+}
+
 // TestReleaseStageHasTheVariants checks that the release stage takes exactly the end-to-end tests
 // that compile a variant of the program. One that is missing costs every CI run minutes.
 func TestReleaseStageHasTheVariants(t *testing.T) {

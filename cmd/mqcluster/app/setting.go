@@ -18,7 +18,8 @@ Raft log. A change takes effect immediately on every node.
 
 Settings include the limits on queued messages for offline or slow clients. When a
 queue exceeds a limit, its oldest messages are dropped and counted in
-mqcluster_queue_dropped_total.`,
+mqcluster_queue_dropped_total. At a limit for all queues, connectors and share groups
+refuse new messages instead.`,
 		"  mqcluster setting list\n  mqcluster setting set queue.max_messages 100000",
 		settingListCommand, settingGetCommand, settingSetCommand, settingUnsetCommand)
 }

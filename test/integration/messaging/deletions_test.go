@@ -1,0 +1,200 @@
+//go:build linux
+
+package messaging
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mqcluster/mqcluster/test/harness"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+)
+
+// TestEveryDropReasonIsDocumented keeps a new way of deleting queued messages from being left out of the guarantees.
+func TestEveryDropReasonIsDocumented(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/reference/guarantees.md")
+	setup.Must(t, err)
+	var counted []string
+	for _, row := range regexp.MustCompile(`(?m)^\| D\d+ \|[^|]+\|[^|]+\|([^|]+)\|`).FindAllStringSubmatch(string(page), -1) {
+		counted = append(counted, row[1])
+	}
+	inprocess.Test(t, func(t *testing.T) {
+		n := harness.NewCluster(t, harness.Options{Nodes: 1}).Nodes[0]
+		r, err := harness.HTTPClient(t, nil).Get("http://" + n.Health + "/metrics")
+		setup.Must(t, err)
+		defer r.Body.Close()
+		metrics, err := io.ReadAll(r.Body)
+		setup.Must(t, err)
+		reasons := regexp.MustCompile(`mqcluster_queue_dropped_total\{reason="(\w+)"`).FindAllStringSubmatch(string(metrics), -1)
+		if len(reasons) < 10 {
+			t.Fatalf("the metric has only the reasons %q", reasons)
+		}
+		for _, reason := range reasons {
+			if !strings.Contains(strings.Join(counted, " "), "`"+reason[1]+"`") {
+				t.Errorf("the table of deletions lacks the reason %s", reason[1])
+			}
+		}
+	})
+}
+
+// deletionSite is a node with the user "sensor", which may use every topic until revoke is called.
+type deletionSite struct {
+	*harness.Node
+}
+
+func (s deletionSite) connect(o rawmqtt.Connect) *harness.Client { return s.As("sensor").Must(s.T, o) }
+
+func (s deletionSite) revoke() { s.CLI("acl", "set", "user:sensor", "deny both t") }
+
+// publish sends QoS 1 messages of 40,000 bytes to the topic t.
+func (s deletionSite) publish(count int, properties ...rawmqtt.Property) {
+	p := s.connect(harness.Clean("publisher"))
+	for range count {
+		_, err := p.PublishAcked(rawmqtt.Publish{Topic: "t", QoS: 1, ID: p.Next(), Retain: true, Payload: make([]byte, 40_000), Properties: properties})
+		setup.Must(s.T, err)
+	}
+}
+
+func (s deletionSite) queueForOfflineSession(count int, properties ...rawmqtt.Property) {
+	s.LeaveSubscribed("", s.As("sensor"), "reader", "t")
+	s.publish(count, properties...)
+}
+
+// holdOne returns a subscriber that has received one message at qos, and has not acknowledged it.
+func (s deletionSite) holdOne(filter string, qos byte) (*harness.Client, *rawmqtt.Packet) {
+	c := s.connect(harness.Persistent("reader", 3600))
+	c.AutoAck = false
+	c.Sub(rawmqtt.Sub(filter, qos))
+	s.connect(harness.Clean("publisher")).Pub("t", qos, false, "x")
+	return c, c.Messages(1, harness.Patience)[0]
+}
+
+func (s deletionSite) exceed(setting, value string) {
+	s.CLI("setting", "set", setting, value)
+	s.queueForOfflineSession(3)
+}
+
+func (s deletionSite) exceedTenantQuota() {
+	s.AddTenants("acme")
+	s.CLI("tenant", "set", "acme", "--queue-bytes", "64KiB")
+	s.LeaveSubscribed("acme", s.DeviceOf("acme"), "reader", "t")
+	p := s.DeviceOf("acme").Must(s.T, harness.Clean("publisher"))
+	p.PubMany(0, 3, func(int) (string, string) { return "t", strings.Repeat("x", 40_000) })
+}
+
+func (s deletionSite) expire() {
+	s.queueForOfflineSession(2, rawmqtt.Int(rawmqtt.MessageExpiry, 2))
+	time.Sleep(time.Minute) // The leader collects a few expired messages only after a minute.
+}
+
+func (s deletionSite) expireOverdue() {
+	s.CLI("setting", "set", "delayed.max_late", "1s")
+	_, err := s.connect(harness.Clean("publisher")).PublishAcked(rawmqtt.Publish{
+		Topic: "$delayed/2/t", QoS: 1, ID: 1, Properties: []rawmqtt.Property{rawmqtt.Int(rawmqtt.MessageExpiry, 1)},
+	})
+	setup.Must(s.T, err)
+	s.Kill()
+	time.Sleep(10 * time.Second) // the outage
+	s.Start()
+	s.WaitReady(harness.Patience)
+}
+
+func (s deletionSite) unsubscribe() {
+	c, _ := s.holdOne("t", 1)
+	_, err := c.Unsubscribe(c.Next(), "t")
+	setup.Must(s.T, err)
+}
+
+func (s deletionSite) exceedPacketSize() {
+	o := harness.Persistent("reader", 3600)
+	o.Properties = append(o.Properties, rawmqtt.Int(rawmqtt.MaximumPacketSize, 1000))
+	s.connect(o).Sub(rawmqtt.Sub("t", 1))
+	s.publish(2)
+}
+
+func (s deletionSite) endWorker() {
+	s.holdOne("$share/g/t", 2)
+	s.CLI("session", "end", "reader")
+}
+
+func (s deletionSite) refuseJob() {
+	c, job := s.holdOne("$share/g/t", 1)
+	setup.Must(s.T, c.Send([]byte{rawmqtt.PUBACK << 4, 3, byte(job.ID >> 8), byte(job.ID), 0x80}))
+}
+
+func (s deletionSite) denyQueued() {
+	s.queueForOfflineSession(2)
+	s.revoke()
+	s.connect(harness.Persistent("reader", 3600))
+}
+
+func (s deletionSite) denyDelayed() {
+	s.connect(harness.Clean("publisher")).Pub("$delayed/5/t", 1, false, "x")
+	s.revoke()
+}
+
+func (s deletionSite) denyWill() {
+	o := harness.Clean("publisher")
+	o.Will = &rawmqtt.Will{Topic: "t"}
+	c := s.connect(o)
+	s.revoke()
+	setup.Must(s.T, c.Close())
+}
+
+func (s deletionSite) publishWithMQTT3(topic string) {
+	s.revoke()
+	s.connect(rawmqtt.Connect{Version: 4, ClientID: "publisher", CleanStart: true}).Pub(topic, 1, false, "x")
+}
+
+// TestDeletionsAreCountedAndReported covers those rows of the guarantees' table of deletions that need no other setup.
+// A case without a command is reported only through its metric.
+func TestDeletionsAreCountedAndReported(t *testing.T) {
+	const queue, broker, refusals = "queue_dropped_total", "broker_dropped_messages_total", "broker_refusals_total"
+	const problems, timeline = "problems -o json", "device show reader -o json"
+	for _, tt := range []struct {
+		metric, reason  string
+		count           float64
+		command, report string
+		cause           func(deletionSite)
+	}{
+		{queue, "total_bytes", 2, problems, "queues_full", func(s deletionSite) { s.exceed("queue.total_bytes", "64KiB") }},
+		{queue, "total_messages", 2, problems, "queues_full", func(s deletionSite) { s.exceed("queue.total_messages", "1") }},
+		{queue, "tenant_bytes", 2, problems, "queue_full", deletionSite.exceedTenantQuota},
+		{queue, "messages", 2, problems, "queue_full", func(s deletionSite) { s.exceed("queue.max_messages", "1") }},
+		{queue, "bytes", 2, problems, "queue_full", func(s deletionSite) { s.exceed("queue.max_bytes", "64KiB") }},
+		{queue, "age", 3, "", "", func(s deletionSite) { s.exceed("queue.max_age", "2s") }},
+		{queue, "age", 2, "", "", deletionSite.expire},
+		{queue, "retained_expired", 1, "", "", deletionSite.expire},
+		{queue, "delayed_late", 1, problems, "delayed_late", deletionSite.expireOverdue},
+		{queue, "unsubscribed", 1, timeline, "unsubscribed", deletionSite.unsubscribe},
+		{broker, "too_large", 2, problems, "too_large", deletionSite.exceedPacketSize},
+		{queue, "share_ended", 1, problems, "share_ended", deletionSite.endWorker},
+		{"", "refused job", 0, problems, "share_discarded", deletionSite.refuseJob},
+		{broker, "receive_denied", 2, problems, "subscribe_denied", deletionSite.denyQueued},
+		{queue, "delayed_denied", 1, problems, "delayed_denied", deletionSite.denyDelayed},
+		{queue, "will", 1, problems, "will", deletionSite.denyWill},
+		{broker, "publish_denied", 1, problems, "publish_denied", func(s deletionSite) { s.publishWithMQTT3("t") }},
+		{refusals, "delayed_invalid", 1, problems, "delayed_invalid", func(s deletionSite) { s.publishWithMQTT3("$delayed/x/t") }},
+	} {
+		t.Run(tt.reason, func(t *testing.T) {
+			inprocess.Test(t, func(t *testing.T) {
+				c := harness.NewCluster(t, harness.Options{Nodes: 1})
+				n := c.Nodes[0]
+				c.AddUser("sensor", "pw-sensor")
+				tt.cause(deletionSite{n})
+				metric := fmt.Sprintf("mqcluster_%s{reason=%q}", tt.metric, tt.reason)
+				harness.Await(t, harness.Patience, func() bool { return tt.metric == "" || n.Metric(metric) == tt.count },
+					func() string { return fmt.Sprintf("%s is %v, want %v", metric, n.Metric(metric), tt.count) })
+				report := func() string { return n.CLI(strings.Fields(tt.command)...) }
+				harness.Await(t, harness.Patience, func() bool { return tt.command == "" || strings.Contains(report(), `"`+tt.report+`"`) }, report)
+			})
+		})
+	}
+}
