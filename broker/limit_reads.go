@@ -91,7 +91,7 @@ type poolUser struct {
 func newReadBudget(maxBytes, maxPacketSize int) *readBudget {
 	turns := min(max(maxBytes/maxPacketSize/2, 2), 64)
 	return &readBudget{
-		maxAhead: maxBytes / 8, maxSendable: maxBytes / 8 * 3, maxInflight: maxBytes / 2 / entryOverhead,
+		maxAhead: maxBytes / 8, maxSendable: maxBytes / 8 * 3, maxInflight: maxBytes / 8 / entryOverhead,
 		medium:     readPool{maxBytes: max(maxBytes/8, 1), users: map[string]*poolUser{}},
 		large:      readPool{maxBytes: max(maxBytes/2, 1), users: map[string]*poolUser{}},
 		queueTurns: make(chan struct{}, turns), retainedTurns: make(chan struct{}, turns),
