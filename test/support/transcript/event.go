@@ -93,6 +93,18 @@ const (
 	TimelineEnd   Kind = "timeline end"   // Client
 )
 
+// The kinds of Event that concern ACL rules, share groups and the queue budget.
+const (
+	ReadDenied Kind = "read denied" // Client may not read the topics of Filter
+	SetAside   Kind = "set aside"   // by the group Filter: Message, Topic, Sum; Note is the cause
+	Retried    Kind = "retried"     // what the group Filter has set aside
+	QueuesFull Kind = "queues full" // Note lists the filters of the groups that Node now takes for full
+	// Trimmed drops the queue of Client, or of the group Filter, up to Offset. Note is the reason, and Count is what the
+	// leader has reported. It is followed by a WasQueued for each message in that queue: Client, Message, Offset.
+	Trimmed   Kind = "trimmed"
+	WasQueued Kind = "was queued"
+)
+
 // Never is an Expiry that does not come.
 const Never uint32 = 1<<32 - 1
 
@@ -134,7 +146,7 @@ type Event struct {
 	// Message is empty in a Received whose message did not bring its name.
 	Clear bool          `json:"clear,omitempty"`
 	Due   time.Duration `json:"due,omitempty"`   // when a publisher with a rate was to send it
-	Count int           `json:"count,omitempty"` // of Missed
+	Count int           `json:"count,omitempty"` // of Missed and Trimmed
 	Delay uint32        `json:"delay,omitempty"` // of a will or a delayed message, in seconds
 	Quota uint16        `json:"quota,omitempty"` // Receive Maximum of the client; 0 for any
 

@@ -30,6 +30,8 @@ func Check(events []transcript.Event, o Options) *Report {
 	c.collectMessages()
 	c.collectSessions()
 	c.collectSeen()
+	c.collectDenials()
+	c.collectTrims()
 	for _, s := range c.sessions {
 		c.judgeDeliveries(s)
 		c.judgeOwed(s)
@@ -37,6 +39,7 @@ func Check(events []transcript.Event, o Options) *Report {
 		c.judgeSendOrder(s)
 	}
 	c.judgeShared()
+	c.judgeRefusals()
 	c.judgeTakeovers()
 	c.judgeQuota()
 	c.judgeWills()
@@ -73,7 +76,9 @@ type check struct {
 	marks    []time.Duration            // when anything was done to the cluster that has no window
 	matching map[[2]string]bool         // filter and topic: asked before
 
-	strategies map[string]string // by group name
+	strategies map[string]string   // by group name
+	denied     map[string][]string // filters, by client ID
+	trimOf     map[clientMessage]*trim
 
 	ledger    ledger
 	stretches []*stretch
@@ -105,6 +110,9 @@ type message struct {
 }
 
 func (m *message) first() transcript.Event { return m.sent[0] }
+
+// wasRefused reports whether nobody may get m. If it was sent again at QoS 1, an earlier attempt may have been stored.
+func (m *message) wasRefused() bool { return m.refused != nil && m.acked == nil && m.once() }
 
 func (c *check) message(e *transcript.Event, will bool) *message {
 	m := c.messages[e.Message]

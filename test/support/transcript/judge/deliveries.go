@@ -102,11 +102,14 @@ func (c *check) wanted(s *session, e transcript.Event, m *message) bool {
 		c.violate(RuleForged, []transcript.Event{sent, e}, "%s received %q with another topic or payload than it was sent with", s.client, m.id)
 		return false
 	}
+	if !c.mayRead(s, m) {
+		c.violate(RuleDenied, []transcript.Event{sent, e}, "%s received %q, which it may not read", s.client, m.id)
+	}
+	if m.wasRefused() {
+		c.violate(RuleForged, []transcript.Event{sent, *m.refused, e}, "%s received %q, which was refused to its publisher", s.client, m.id)
+	}
 	if s.unsure {
 		return true
-	}
-	if m.refused != nil && m.acked == nil && len(m.sent) == 1 {
-		c.violate(RuleForged, []transcript.Event{sent, *m.refused, e}, "%s received %q, which was refused to its publisher", s.client, m.id)
 	}
 	asked, late, most := false, true, byte(0)
 	for _, b := range s.subs {

@@ -71,7 +71,7 @@ func (c *check) enter(e *transcript.Event) {
 		c.violate(RuleRecorded, []transcript.Event{m.first(), *e}, "the history has %q with another topic or payload than it was sent with", m.id)
 	case c.recordedSince(e.Topic) == forever:
 		c.violate(RuleRecorded, []transcript.Event{*e}, "the history has %q, which matches none of its filters", m.id)
-	case m.refused != nil && m.acked == nil && len(m.sent) == 1:
+	case m.wasRefused():
 		c.violate(RuleRecorded, []transcript.Event{*m.refused, *e}, "the history has %q, which was refused to its publisher", m.id)
 	case r == nil:
 		c.ledger.byPos[e.Offset.Pos] = &record{seen: e, message: m, stored: e.Kind == transcript.Stored}

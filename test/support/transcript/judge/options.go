@@ -48,6 +48,11 @@ type Options struct {
 	// MinStored, MinReplayed, MinYes, MinNo and MinTimelines are the least values of the Stats with
 	// those names, so that a run cannot pass because nothing was recorded or asked.
 	MinStored, MinReplayed, MinYes, MinNo, MinTimelines int
+	// MinDenied, MinEnded, MinLostToTrims and MinRefused are likewise the least values of SetAsideDenied, SetAsideEnded,
+	// LostToTrims and Refused.
+	MinDenied, MinEnded, MinLostToTrims, MinRefused int
+	// OnlyQueuesRefuse says that no disk or quota was exhausted, so that each 0x97 needs a queue that was recorded as full.
+	OnlyQueuesRefuse bool
 	// MaxInflight is the broker's limits.max_inflight; 0 means 1,024.
 	MaxInflight int
 	// MaxIdle, if not 0, is how long a member of a group with the recorded strategy spread may have nothing to do

@@ -147,6 +147,8 @@ func (c *check) judgeOutage() {
 	}{
 		{"stored messages", s.Stored, o.MinStored}, {"replayed messages", s.Replayed, o.MinReplayed},
 		{"receipts with yes", s.Yes, o.MinYes}, {"receipts with no", s.No, o.MinNo}, {"timelines", s.Timelines, o.MinTimelines},
+		{"jobs that nobody may read", s.SetAsideDenied, o.MinDenied}, {"jobs of ended groups", s.SetAsideEnded, o.MinEnded},
+		{"trimmed messages", s.LostToTrims, o.MinLostToTrims}, {"refusals", s.Refused, o.MinRefused},
 	} {
 		if n.have < n.need {
 			c.violate(RuleOutage, nil, "only %d %s could be judged, the run needs %d", n.have, n.what, n.need)

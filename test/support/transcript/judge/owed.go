@@ -15,7 +15,14 @@ func (c *check) judgeOwed(s *session) {
 	}
 	end := s.last().end
 	away := !present && end != nil && end.Kind != transcript.Lost
-	if !present && (s.over || c.mayHaveEnded(s)) || s.unsure {
+	if s.unsure {
+		return
+	}
+	hasEnded := !present && (s.over || c.mayHaveEnded(s))
+	if hasEnded || away {
+		c.judgeGaps(s)
+	}
+	if hasEnded {
 		return
 	}
 	type fault struct{ rule, publisher string }
@@ -36,6 +43,9 @@ func (c *check) judgeOwed(s *session) {
 			heard[b] = true
 			continue
 		}
+		if c.excuseTrimmed(s, m) {
+			continue
+		}
 		f := fault{c.ruleFor(s, m, heard[b]), m.first().Transcript}
 		if missing[f] == nil {
 			faults = append(faults, f)
@@ -44,6 +54,35 @@ func (c *check) judgeOwed(s *session) {
 	}
 	for _, f := range faults {
 		c.explainMissing(s, f.rule, missing[f], present)
+	}
+}
+
+// judgeGaps judges a session that has ended or is away. It need not have received its last messages, but it must have all
+// those of QoS 1 and 2 that a publisher sent before one that it has received, with the same topic and QoS.
+func (c *check) judgeGaps(s *session) {
+	flowOf := func(m *message) flow {
+		return flow{publisher: m.first().Transcript, topic: m.first().Topic, sent: m.first().QoS}
+	}
+	newest := map[flow]*message{}
+	for id, e := range s.got {
+		m := c.messages[id]
+		if e.QoS == 0 || e.Retain || s.shares || m.will || m.isDelayed() {
+			continue
+		}
+		if o := newest[flowOf(m)]; o == nil || o.first().At < m.first().At {
+			newest[flowOf(m)] = m
+		}
+	}
+	for _, m := range c.order {
+		later := newest[flowOf(m)]
+		if later == nil || later.first().At <= m.first().At {
+			continue
+		}
+		_, has := s.got[m.id]
+		if b := c.owing(s, m); !has && b != nil && b.qos > 0 && !c.excuseTrimmed(s, m) {
+			c.violate(RuleGap, []transcript.Event{b.suback, m.first(), *m.acked, s.got[later.id]}, "%s received %q, but not %q before it", s.client, later.id, m.id)
+			delete(newest, flowOf(m))
+		}
 	}
 }
 
@@ -66,7 +105,7 @@ func (c *check) owing(s *session, m *message) *sub {
 	if m.will || sent.Clear && !c.named(s, m) {
 		return nil // wills have a rule of their own
 	}
-	if sent.QoS > 0 && (m.acked == nil || m.acked.At > s.drained) || sent.QoS == 0 && !c.options.QoS0 {
+	if sent.QoS > 0 && (m.acked == nil || m.acked.At > s.drained) || sent.QoS == 0 && !c.options.QoS0 || !c.mayRead(s, m) {
 		return nil
 	}
 	for _, b := range s.subs {

@@ -210,7 +210,8 @@ func (c *check) judgeKeyOrder(g *shared) {
 			continue // It may be the publisher's repetition, which has a later place in the log.
 		}
 		i := slices.IndexFunc(earlier[key], func(o *job) bool {
-			return (!again || o.conn == j.conn) && j.message.precedes(o.message) && !c.mayOvertake(o, j) && !g.mayHaveFailed(j.message, o.At)
+			return (!again || o.conn == j.conn) && j.message.precedes(o.message) && !c.mayOvertake(o, j) &&
+				!g.mayHaveFailed(j.message, o.At) && !c.mayBePassed(g, j.message, o.message)
 		})
 		if i >= 0 {
 			c.violate(RuleKeyOrder, []transcript.Event{j.message.first(), *earlier[key][i].Event, *j.Event},
@@ -268,6 +269,9 @@ func (c *check) judgeIdleTime(g *shared, cn *conn, from, to time.Duration) {
 		seen[m] = true
 		if again || m.acked == nil || j.QoS == 2 && j.Dup {
 			continue // A QoS 2 message that was sent before had to wait for its member.
+		}
+		if _, wasSetAside := g.isSetAside[m]; wasSetAside || !c.mayRead(cn.session, m) {
+			continue
 		}
 		since := max(from, m.acked.At)
 		if until := since + limit; until <= min(to, j.At) && c.overlap(since, until) == 0 && !c.hasMark(since-c.options.FaultGrace, until) {

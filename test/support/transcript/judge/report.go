@@ -26,6 +26,11 @@ const (
 	RuleKeyOwner  = "P7 one member at a time works on a key"
 	RuleLeaving   = "P7 leaving in an orderly way delivers nothing twice"
 	RuleIdle      = "P7 no message waits while a member is idle"
+	RuleSetAside  = "P7 a job is set aside only if no member can take it"
+	RuleGap       = "P1 a session gets its messages without a gap"
+	RuleDenied    = "P11 nobody receives what it may not read"
+	RuleTrim      = "queue budget: only sessions lose messages, and those are counted"
+	RuleRefusal   = "queue budget: only a full queue refuses, until it is drained"
 	RuleSubscribe = "P8 SUBACK means subscribed"
 	RuleRetained  = "P4 retained messages agree"
 	RuleWill      = "P5 a will fires exactly once"
@@ -80,6 +85,9 @@ type Stats struct {
 	// OrderlyLeaves counts the members of share groups whose leaving was judged, KeyMoves how often a key went to
 	// another member, and LostWithSession the QoS 2 messages that may have been on their way to a session that ended.
 	OrderlyLeaves, KeyMoves, LostWithSession int
+	// SetAsideDenied and SetAsideEnded count the jobs that were listed as set aside, by cause. LostToTrims counts the
+	// deliveries that a trim has excused.
+	SetAsideDenied, SetAsideEnded, LostToTrims int
 	// Recorded counts the different offsets that were seen. RecordsUnjudged are acknowledged messages
 	// that may have been trimmed before anybody read them.
 	Recorded, RecordsUnjudged int

@@ -18,6 +18,10 @@ type shared struct {
 	conns  []*conn
 	jobs   []*job
 	jobsOf map[*conn][]*job
+	// acknowledged has the IDs of the messages that a member has acknowledged.
+	acknowledged map[string]bool
+	// isSetAside has the messages that were ever listed as set aside. The value is false once they were retried.
+	isSetAside map[*message]bool
 }
 
 // member is a session's subscription in a group.
@@ -27,7 +31,7 @@ type member struct {
 }
 
 // judgeShared judges the groups: each message that was acknowledged after a
-// member had subscribed comes to one of them, and to a second one only after the
+// member had subscribed comes to one of them or is set aside. It comes to a second one only after the
 // first one went away and had not acknowledged it; one that was delivered with
 // QoS 2 never does [MQTT-4.8.2-4], [MQTT-4.8.2-5].
 func (c *check) judgeShared() {
@@ -40,16 +44,22 @@ func (c *check) judgeShared() {
 			}
 			g := c.groups[b.filter]
 			if g == nil {
-				g = &shared{filter: b.filter, strategy: c.strategies[b.group]}
+				g = &shared{filter: b.filter, strategy: c.strategies[b.group], acknowledged: map[string]bool{}}
 				c.groups[b.filter] = g
 				filters = append(filters, b.filter)
 			}
 			g.members = append(g.members, member{s, b})
+			for _, e := range s.events {
+				if e.Kind == transcript.ReceiveAcked {
+					g.acknowledged[e.Message] = true
+				}
+			}
 		}
 	}
 	for _, f := range filters {
 		g := c.groups[f]
 		c.collectJobs(g)
+		c.judgeSetAside(g)
 		c.judgeGroup(g)
 		c.judgeWindows(g)
 		c.judgeLeaving(g)
@@ -71,16 +81,18 @@ func (c *check) judgeGroup(g *shared) {
 			continue
 		}
 		got := c.receivers(g, m)
-		switch owed, unsure := c.groupOwed(g, m); {
-		case len(got) > 0 && m.acked != nil:
+		switch {
+		case m.acked == nil:
+		case c.isFinished(g, m, got) || g.isSetAside[m]:
 			c.report.Stats.Owed++
-		case len(got) == 0 && owed && unsure:
+		case !c.groupOwed(g, m):
+		case c.mayStillWait(g, m):
 			c.report.Stats.Unjudged++
-		case len(got) == 0 && owed && excuseLoss(allowances, m):
+		case excuseLoss(allowances, m):
 			c.report.Stats.LostWithSession++
-		case len(got) == 0 && owed:
+		default:
 			c.report.Stats.Owed++
-			c.violate(RuleShared, []transcript.Event{sent, *m.acked}, "no member of %s received %q", g.filter, m.id)
+			c.violate(RuleShared, append([]transcript.Event{sent, *m.acked}, got...), "no member of %s has finished %q, and it is not set aside", g.filter, m.id)
 		}
 		c.judgeSecond(g, m, got)
 	}
@@ -199,29 +211,42 @@ func (c *conn) acked(received transcript.Event) *transcript.Event {
 	return nil
 }
 
-// groupOwed reports whether a member must have received a message: one was
-// subscribed before it was sent and is connected at the end. It is unsure if the
-// message may wait for a member that is away at the end. What may be lost with a session
-// that ended is left to lossAllowances.
-func (c *check) groupOwed(g *shared, m *message) (owed, unsure bool) {
-	sent := m.first()
-	if sent.QoS == 0 || m.acked == nil {
-		return false, false
-	}
+// isFinished reports whether the group may forget a message after its first deliveries. It must not if each was at QoS 1
+// on a connection that ended early, unless a member has acknowledged it.
+func (c *check) isFinished(g *shared, m *message, got []transcript.Event) bool {
+	return g.acknowledged[m.id] || slices.ContainsFunc(got, func(e transcript.Event) bool {
+		s := c.byKey[connKey{e.Transcript, e.Conn}].session
+		return e.QoS != 1 || slices.ContainsFunc(s.last().events, func(o *transcript.Event) bool { return o.Message == m.id }) && s.last().live(s.drained)
+	})
+}
+
+// groupOwed reports whether a group must have queued a message, because it had a member from when that was sent until it
+// was acknowledged. That holds even if the group has ended since, or if no member may read the message.
+func (c *check) groupOwed(g *shared, m *message) bool {
+	return m.first().QoS > 0 && m.acked != nil && slices.ContainsFunc(g.members, func(b member) bool {
+		return c.wasMember(b, m.first().At, m.acked.At) && c.copies(b.session, m) == 1
+	})
+}
+
+// mayStillWait reports whether a message may wait for a member that is away at the end, or may have gone to one with
+// QoS 0. What may be lost with a session that ended is left to lossAllowances.
+func (c *check) mayStillWait(g *shared, m *message) bool {
+	var isAway, isReaderAway, isPresent, isReaderPresent bool
 	for _, b := range g.members {
-		s := b.session
+		s, mayRead := b.session, c.mayRead(b.session, m)
+		mayHold := mayRead && min(b.sub.qos, m.first().QoS) == 2
 		switch {
 		case b.sub.qos == 0:
-			unsure = true // it may have been sent to this one, without a promise
-		case b.sub.since < sent.At && b.sub.until == forever && c.copies(s, m) == 1 && m.acked.At < s.drained && s.last().live(s.drained):
-			owed = true
-		case b.sub.until < sent.At:
-		case b.sub.until != forever && min(b.sub.qos, sent.QoS) < 2:
-		case s.over:
+			return true
+		case b.sub.until < m.first().At, b.sub.until != forever && !mayHold:
 		case s.last().live(s.drained) && s.drained > m.acked.At:
+			isPresent, isReaderPresent = true, isReaderPresent || mayRead
+		case s.over:
+		case mayHold:
+			return true
 		default:
-			unsure = true
+			isAway, isReaderAway = true, isReaderAway || mayRead
 		}
 	}
-	return owed, unsure
+	return isAway && !isPresent || isReaderAway && !isReaderPresent
 }
