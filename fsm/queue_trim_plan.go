@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"slices"
 
@@ -102,6 +103,26 @@ func (t *Trimmer) Plan(now int64) ([]*logpb.Trim, error) {
 	}
 	out, err := p.plan(found)
 	return out, errors.Join(err, p.close(), v.Close())
+}
+
+// Propose passes the commands of the last Plan to propose, which waits for each, and ends at the first trim that fails. It
+// calls count for each trim that may have been applied. A trim whose outcome is unknown is usually committed by the next
+// leader, which does not count it. So it is better counted twice than not at all.
+func (t *Trimmer) Propose(trims []*logpb.Trim, propose func(*logpb.Item) error, count func(*logpb.Trim)) error {
+	var fullErr error
+	if t.fullChange != nil {
+		fullErr = propose(&logpb.Item{Kind: &logpb.Item_SettingPut{SettingPut: t.fullChange}})
+	}
+	for _, trim := range trims {
+		err := propose(&logpb.Item{Kind: &logpb.Item_Trim{Trim: trim}})
+		if err == nil || errors.Is(err, ErrUnknown) || errors.Is(err, context.Canceled) {
+			count(trim)
+		}
+		if err != nil {
+			return errors.Join(fullErr, err)
+		}
+	}
+	return fullErr
 }
 
 // trimPlanner holds the working state of one Trimmer.Plan.

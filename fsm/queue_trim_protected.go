@@ -2,11 +2,9 @@ package fsm
 
 import (
 	"cmp"
+	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 	"maps"
 	"slices"
-
-	"github.com/mqcluster/mqcluster/fsm/logpb"
-	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 )
 
 // This file measures the protected queues, those of connectors and share groups, and decides which are full.
@@ -182,6 +180,3 @@ func (p *trimPlanner) planFullQueues(owners map[string]*ownerBacklog, limits map
 	}
 	return nil
 }
-
-// FullQueuesChange returns the command with which the last Plan changes the FullQueues, or nil.
-func (t *Trimmer) FullQueuesChange() *logpb.SettingPut { return t.fullChange }

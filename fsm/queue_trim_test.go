@@ -30,7 +30,7 @@ func (r *tape) plan(tr *Trimmer) (trims, dropped int) {
 	r.t.Helper()
 	list, err := tr.Plan(r.stamp)
 	require.NoError(r.t, err)
-	if put := tr.FullQueuesChange(); put != nil {
+	if put := tr.fullChange; put != nil {
 		r.set(put.Key, put.Value)
 	}
 	for _, c := range list {

@@ -174,25 +174,22 @@ func (q *queueLimiter) trim(ctx context.Context) {
 		q.n.log.Warn("failed to check the queue limits; retrying", "err", err)
 		return
 	}
-	if put := q.trimmer.FullQueuesChange(); put != nil {
-		if err := q.n.cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_SettingPut{SettingPut: put}}); err != nil {
-			q.n.log.Debug("failed to record which queues are full; retrying", "err", err)
-		}
+	propose := func(item *logpb.Item) error { return q.n.cluster.Propose(ctx, item) }
+	if err := q.trimmer.Propose(trims, propose, q.countTrim); err != nil {
+		q.n.log.Debug("failed to enforce the queue limits; retrying", "err", err)
 	}
-	for _, t := range trims {
-		if err := q.n.cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_Trim{Trim: t}}); err != nil {
-			q.n.log.Debug("failed to trim queues that exceed a limit; retrying", "err", err)
-			return
-		}
-		q.n.broker.TraceTrim(t, "limit of the queue: "+trimReasons[t.Reason])
-		q.total.Add(int64(t.Dropped))
-		label := trimReasons[t.Reason]
-		if len(t.Sessions) > 0 && q.trimmer.IsAbandoned(t.Sessions[0].Client) {
-			label = droppedAbandoned
-		}
-		q.dropped.WithLabelValues(label).Add(float64(t.Dropped))
-		q.recordTrim(t)
+}
+
+// countTrim counts and reports the messages that a trim of the last plan drops.
+func (q *queueLimiter) countTrim(t *logpb.Trim) {
+	q.n.broker.TraceTrim(t, "limit of the queue: "+trimReasons[t.Reason])
+	q.total.Add(int64(t.Dropped))
+	label := trimReasons[t.Reason]
+	if len(t.Sessions) > 0 && q.trimmer.IsAbandoned(t.Sessions[0].Client) {
+		label = droppedAbandoned
 	}
+	q.dropped.WithLabelValues(label).Add(float64(t.Dropped))
+	q.recordTrim(t)
 }
 
 // onlyStoredUsers reports whether every member confirms that it admits no user that the cluster does not store.
