@@ -93,7 +93,7 @@ func TestCheckKeyOwners(t *testing.T) {
 		{"after the acknowledgement", holding("topic").acks("u", 1, 1).does("s", 1, 2, 1), nil, Options{}},
 		{"while the first is leaving", holding("topic").unsubscribes("u").does("s", 1, 2, 1), broken, Options{}},
 		{"after the first lost its node", holding("topic").fault("c").does("s", 1, 1, 1).does("s", 1, 2, 1).lost("u", 1, 0), nil, Options{}},
-		{"during a fault that the first connection survived", holding("topic").fault("c").does("s", 1, 2, 1).mended("c").pass(hour).cut("u"), broken, Options{}},
+		{"during a fault that the first connection survived", holding("topic").fault("c").does("s", 1, 2, 1).mended("c").pass(hour).acks("u", 1, 1).cut("u"), broken, Options{}},
 	})
 }
 

@@ -107,7 +107,8 @@ func TestCheckShared(t *testing.T) {
 			[]string{RuleShared}, Options{}},
 		{"QoS 2 may be lost with its member", two(2).pub("p", 1, 1, 2).add("u", 1, transcript.Event{Kind: transcript.Cut}), nil, Options{}},
 		{"QoS 1 is not lost with its member", two(1).pub("p", 1, 1, 1).add("u", 1, transcript.Event{Kind: transcript.Cut}), []string{RuleShared}, Options{}},
-		{"QoS 1 may wait for a member that is away", two(1).pub("p", 1, 1, 1).left("s", 1, transcript.Never), nil, Options{}},
+		{"QoS 1 may wait while all members are away", two(1).pub("p", 1, 1, 1).left("s", 1, transcript.Never).left("u", 1, 0), nil, Options{}},
+		{"QoS 2 may wait for a member that is away", two(2).pub("p", 1, 1, 2).left("s", 1, transcript.Never), nil, Options{}},
 	})
 }
 
