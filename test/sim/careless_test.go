@@ -63,7 +63,7 @@ type carelessPool struct {
 func (c *cluster) startCarelessPool(ctx context.Context) (*carelessPool, error) {
 	p := &carelessPool{carelessPlan: c.plan.careless, c: c, began: time.Now(), done: map[string]bool{}, skipped: map[string]bool{}}
 	put := &logpb.SharePut{Name: carelessGroup, Strategy: string(p.strategy)}
-	err := c.node(nodes()[0]).cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_SharePut{SharePut: put}})
+	err := c.propose(ctx, &logpb.Item{Kind: &logpb.Item_SharePut{SharePut: put}})
 	var consuming, publishing context.Context
 	consuming, p.stopRest = context.WithCancel(context.Background())
 	publishing, p.stopSource = context.WithCancel(context.Background())
@@ -166,7 +166,11 @@ func (p *carelessPool) finish() error {
 	p.isCareful = true
 	p.mu.Unlock()
 	return poll.UntilNil(carelessPatience, 200*time.Millisecond, func() error {
-		aside, err := p.setAside()
+		list, err := p.c.listSetAside(p.sharedFilter())
+		aside := map[string]bool{}
+		for _, job := range list {
+			aside[string(job.Message.Payload)] = true
+		}
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		var missing []string
@@ -184,35 +188,4 @@ func (p *carelessPool) finish() error {
 		}
 		return err
 	})
-}
-
-// setAside returns the jobs that the first node lists as failed.
-func (p *carelessPool) setAside() (jobs map[string]bool, err error) {
-	if p.c.node(nodes()[0]) == nil {
-		return nil, errFirstNodeDown
-	}
-	store := p.c.node(nodes()[0]).store
-	queues, view := store.FailureQueues(carelessGroup), store.View()
-	jobs = map[string]bool{}
-	for queue := range queues {
-		list, readErr := view.Queue(nil, queue, 0, 100)
-		err = errors.Join(err, readErr)
-		for _, q := range list {
-			jobs[string(q.Message.Payload)] = true
-		}
-	}
-	return jobs, errors.Join(err, view.Close())
-}
-
-// hasNoRetries returns an error while a job of the other pools waits for another attempt.
-func (c *cluster) hasNoRetries() error {
-	if c.node(nodes()[0]) == nil {
-		return errFirstNodeDown
-	}
-	for _, group := range []string{poolName, "g"} {
-		if queues := c.node(nodes()[0]).store.FailureQueues(group); len(queues) > 0 {
-			return fmt.Errorf("group %s still has failed jobs: %v", group, queues)
-		}
-	}
-	return nil
 }

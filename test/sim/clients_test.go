@@ -163,12 +163,14 @@ func (w *crew) listen(s transcript.SubscriberConfig, a act) {
 	w.load.subscribers, w.load.acts = append(w.load.subscribers, s), append(w.load.acts, a)
 }
 
+const groupFilter = "$share/g/t/#"
+
 func (w *crew) group() {
 	qos := w.qos()
 	for i := range 2 + w.IntN(2) {
 		w.listen(transcript.SubscriberConfig{
 			Endpoint: w.endpoint(), Name: fmt.Sprintf("g%d", i), Expiry: 3600,
-			Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("$share/g/t/#", qos)},
+			Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub(groupFilter, qos)},
 		}, act(w.IntN(2)))
 	}
 }
@@ -384,12 +386,13 @@ func (w *crowd) finish() error {
 	case len(w.c.plan.load.bearers) > 0:
 		time.Sleep(willLate) // wills that are due
 	}
-	errs = append(errs, w.recall(), await(carelessPatience, w.c.hasNoRetries), w.c.readHistories())
+	errs = append(errs, w.recall(), w.c.drainGroups(), w.c.readHistories())
 	ctx, rested := context.WithTimeout(context.Background(), patience)
 	defer rested()
 	if err := transcript.AwaitQuiet(ctx, time.Second, w.subs...); err != nil {
 		errs = append(errs, fmt.Errorf("a subscriber does not come to rest: %w", err))
 	}
+	errs = append(errs, w.c.recordAllSetAside())
 	for _, s := range w.subs {
 		s.Stop()
 	}

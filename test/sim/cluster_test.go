@@ -2,6 +2,7 @@ package sim
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -37,6 +38,7 @@ type cluster struct {
 	reaper sync.WaitGroup // of processes that were killed
 	tasks  sync.WaitGroup // what comes later
 
+	trims      trimCounts
 	diskFaults diskCounters
 	// repairing is set from damage to a disk until the cluster has recovered from it.
 	repairing atomic.Bool
@@ -175,6 +177,11 @@ func (c *cluster) node(name string) *process {
 
 // errFirstNodeDown fails a final check that reads the state of the first node, if that has failed to start.
 var errFirstNodeDown = errors.New("the first node is down")
+
+// propose commits a command through the first node, which must be running.
+func (c *cluster) propose(ctx context.Context, item *logpb.Item) error {
+	return c.node(nodes()[0]).cluster.Propose(ctx, item)
+}
 
 // leader returns a node that leads, as it believes; "" if there is none.
 func (c *cluster) leader() string {

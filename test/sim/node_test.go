@@ -52,6 +52,7 @@ type process struct {
 	// slowDisk is the same, also while it leads. slowApply is how long it takes to apply entries.
 	slowDisk, slowApply atomic.Int64
 	ghosts              map[string]session.Pos
+	fullQueues          *fsm.FullQueues // as last recorded; nil before the first time
 
 	// cutInClose, unless it is 0, is the number of the change during which closing the log loses power.
 	cutInClose int
@@ -106,13 +107,17 @@ func (c *cluster) start(name string, d *disk) (*process, error) {
 		Log: p, Auth: p, NodeID: name, Logger: log, Registerer: prometheus.NewRegistry(), EndForTakeover: p.handOver,
 		History: segments.NewMessageReader(p.history), Receipts: p.store.ReceiptFilters,
 		Tenants: p.store.Tenants, OwnerOf: p.ownerOf, TenantOfName: func(string) string { return "" },
-		CheckTenantClient: p.store.CheckTenantClient, OnTenantQuota: func(string, string) {},
+		CheckTenantClient: p.store.CheckTenantClient, OnTenantQuota: func(string, string) {}, FullQueues: p.store,
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start %s: %w", name, err), p.history.Close(), p.consensus.Close(), p.store.Close())
 	}
+	p.recordFullQueues()
 	p.events.Open(p.observe)
 	p.wg.Go(p.chores)
+	if c.plan.budget != nil {
+		p.wg.Go(p.trimQueues)
+	}
 	if c.plan.historyBytes > 0 {
 		p.wg.Go(p.askReceiptsMeanwhile)
 	}
@@ -221,6 +226,7 @@ func (p *process) listen(proto string, serve func(peer string, conn net.Conn)) {
 
 // observe hands events to the parts, as package node does.
 func (p *process) observe(events []fsm.Event) {
+	p.recordFullQueues()
 	for _, e := range events {
 		switch e.Kind {
 		case fsm.EventResult, fsm.EventPackGap, fsm.EventNode:

@@ -118,13 +118,14 @@ type oracle struct {
 // stepSize is so small that the few clients of a node take several entries to be disconnected when it dies.
 const stepSize = 1
 
-func openOracle() (*oracle, error) {
+// openOracle returns an empty oracle. observe gets its events, and may be nil.
+func openOracle(observe func([]fsm.Event)) (*oracle, error) {
 	o := &oracle{fs: vfs.NewMem()}
 	var err error
 	o.store, err = fsm.Open(context.Background(), fsm.Config{
 		Dir: stateDir, Node: "oracle", FS: o.fs, CacheBytes: 1 << 20, MemTableBytes: 4 << 20, KeepDead: true,
 		StepSize: stepSize,
-	}, fsm.Deps{})
+	}, fsm.Deps{Observe: observe})
 	return o, err
 }
 
@@ -156,10 +157,10 @@ func (s *imageSink) Link(dir string, _ func(string) error) (err error) {
 	return err
 }
 
-// judge compares images of nodes with the oracle's at the same index.
-func (t *trace) judge(images []*image, keepDead bool) (err error) {
+// judge compares images of nodes with the oracle's at the same index. observe gets the oracle's events.
+func (t *trace) judge(images []*image, keepDead bool, observe func([]fsm.Event)) (err error) {
 	slices.SortStableFunc(images, func(a, b *image) int { return int(a.applied) - int(b.applied) })
-	o, err := openOracle()
+	o, err := openOracle(observe)
 	if err != nil {
 		return err
 	}

@@ -44,6 +44,10 @@ type plan struct {
 
 	strategy fsm.ShareStrategy // of the pool of workers; empty: there is none
 	careless *carelessPlan     // nil if there is no such pool
+
+	denied         map[string][]string // the topics that each worker of the pool may not read; nil if all may read all
+	hasEndingGroup bool
+	budget         *budgetPlan // nil if the queues have no limit
 }
 
 // step is a fault and when it comes, counted from the one before.
@@ -94,9 +98,14 @@ func newPlan(seed uint64) *plan {
 			p.withHistory(r) // from its own source, so that a seed keeps the rest of its plan
 		}
 		p.withPool()
-		p.withCarelessPool()
 		p.withDelayed()
-		p.withTenants()
+		// Jobs that are set aside would keep the budget full, and tenants and careless workers have checks that know no trims.
+		if !p.withBudget() {
+			p.withDenials()
+			p.withEndingGroup()
+			p.withCarelessPool()
+			p.withTenants()
+		}
 	}
 	p.withDiskFaults()
 	p.withDegradation()
@@ -121,6 +130,12 @@ func (p *plan) String() string {
 	fmt.Fprintf(&b, "seed %d, %d nodes without a vote, garbage collection %v, snapshots %v, small volumes %v, ",
 		p.seed, p.serving, !p.keepDead, p.snapshots, p.small)
 	fmt.Fprintf(&b, "fsync %v, journal of %d bytes, history of %d bytes, pool %q\n%s", p.fsync, p.journalBytes, p.historyBytes, p.strategy, p.load)
+	if p.denied != nil {
+		fmt.Fprintf(&b, "  the workers may not read %v\n", p.denied)
+	}
+	if p.budget != nil {
+		fmt.Fprintf(&b, "  %s is %d, and the member of the stalled group %s\n", p.budget.setting, p.budget.limit, p.budget.stall)
+	}
 	for _, s := range p.steps {
 		fmt.Fprintf(&b, "  after %v: %s\n", s.after, s.text)
 	}

@@ -51,12 +51,12 @@ func (p *plan) withPool() {
 	p.load = w.load
 }
 
-// worker adds a member of the pool. The first never gives up its subscription, so the backlog is never deleted. The
+// worker adds a member of the pool. The first never gives up its subscription, so the group never ends. The
 // second begins by hanging, and the third by leaving.
 func (w *crew) worker(i int, qos byte) {
 	s := transcript.SubscriberConfig{
 		Endpoint: w.endpoint(), Name: fmt.Sprintf("worker%d", i), Expiry: []uint32{0, 3600}[w.IntN(2)],
-		Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("$share/"+poolName+"/jobs/#", qos)},
+		Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub(poolFilter, qos)},
 		Up:            between(w.Rand, 300*time.Millisecond, 900*time.Millisecond), Away: between(w.Rand, 20*time.Millisecond, 600*time.Millisecond),
 		Work: &transcript.Work{JobTime: between(w.Rand, 5*time.Millisecond, 80*time.Millisecond), HangTime: hangTime},
 	}
@@ -77,15 +77,13 @@ func (w *crew) worker(i int, qos byte) {
 }
 
 // setStrategy runs before the first client connects.
-func (c *cluster) setStrategy() error {
+func (c *cluster) setStrategy(ctx context.Context) error {
 	if c.plan.strategy == "" {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
 	c.rec.RecordStrategy(poolName, string(c.plan.strategy))
 	put := &logpb.SharePut{Name: poolName, Strategy: string(c.plan.strategy)}
-	return c.node(nodes()[0]).cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_SharePut{SharePut: put}})
+	return c.propose(ctx, &logpb.Item{Kind: &logpb.Item_SharePut{SharePut: put}})
 }
 
 // openPool gives the pool some jobs before the first fault, because a fault excuses a job that waits, and one that

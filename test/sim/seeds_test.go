@@ -8,9 +8,9 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
-	"strings"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/test/support/seed"
 )
 
@@ -80,11 +80,18 @@ func (p *plan) features() []string {
 		fmt.Sprint("tenants ", p.tenants), fmt.Sprint("degraded ", p.degradation != ""), fmt.Sprint("devices ", len(l.devices) > 0), fmt.Sprint("retained ", len(l.writers) > 0),
 		fmt.Sprint("wills ", len(l.bearers) > 0), fmt.Sprint("takeovers ", len(l.rivals) > 0), fmt.Sprint("careless ", p.careless != nil),
 	}
+	all = append(all, fmt.Sprint("ending group ", p.hasEndingGroup))
+	if p.denied != nil {
+		all = append(all, fmt.Sprint("denials with an order ", p.strategy != fsm.ShareSpread))
+	}
+	if p.budget != nil {
+		all = append(all, p.budget.setting)
+	}
 	for _, pub := range l.publishers {
 		all = append(all, fmt.Sprint("fills small volumes ", p.small && pub.Size >= 100_000), fmt.Sprint("fills batches ", pub.Window > 100))
 	}
 	for _, sub := range l.subscribers {
-		all = append(all, fmt.Sprint("share group ", p.strategy == "" && strings.HasPrefix(sub.Subscriptions[0].Filter, "$share/")))
+		all = append(all, fmt.Sprint("share group ", p.strategy == "" && sub.Subscriptions[0].Filter == groupFilter))
 	}
 	for _, s := range p.steps {
 		all = append(all, runtime.FuncForPC(reflect.ValueOf(s.do).Pointer()).Name())

@@ -1,8 +1,10 @@
 package sim
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"os"
 	"runtime/debug"
 	"strings"
 	"sync"
@@ -11,6 +13,8 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 	"github.com/mqcluster/mqcluster/test/support/virtualtime"
 )
@@ -33,7 +37,7 @@ type outcome struct {
 	snapshots                     int           // taken or received
 	sent                          int64         // bytes over the network
 	took                          time.Duration // simulated
-	history                       judge.Stats   // only its figures of the history and of share groups are summed and shown
+	history                       judge.Stats   // only its figures of the history, share groups and the budget are summed and shown
 }
 
 func (o *outcome) add(p outcome) {
@@ -44,6 +48,8 @@ func (o *outcome) add(p outcome) {
 	o.ackedInTenants += p.ackedInTenants
 	h, add := &o.history, p.history
 	h.Delayed += add.Delayed
+	h.SetAsideDenied, h.SetAsideEnded = h.SetAsideDenied+add.SetAsideDenied, h.SetAsideEnded+add.SetAsideEnded
+	h.LostToTrims, h.Refused = h.LostToTrims+add.LostToTrims, h.Refused+add.Refused
 	h.Recorded, h.Trimmed, h.Replayed, h.Gaps = h.Recorded+add.Recorded, h.Trimmed+add.Trimmed, h.Replayed+add.Replayed, h.Gaps+add.Gaps
 	h.Yes, h.No, h.ReceiptsUnknown = h.Yes+add.Yes, h.No+add.No, h.ReceiptsUnknown+add.ReceiptsUnknown
 	h.OrderlyLeaves, h.KeyMoves, h.LostWithSession = h.OrderlyLeaves+add.OrderlyLeaves, h.KeyMoves+add.KeyMoves, h.LostWithSession+add.LostWithSession
@@ -53,9 +59,11 @@ func (o outcome) String() string {
 	h := o.history
 	return fmt.Sprintf("%d faults, %d terms, %d connections, %d messages acknowledged, %d delivered, %d entries, %d snapshots, %d KiB over the network in %v of theirs; "+
 		"%v; %d recorded, %d histories trimmed, %d replayed, %d gaps, receipts: %d yes, %d no, %d unknown; "+
-		"workers: %d orderly leaves, %d moves of keys, %d jobs lost with sessions; %d delayed messages; %d acknowledged in tenants",
+		"workers: %d orderly leaves, %d moves of keys, %d jobs lost with sessions; %d delayed messages; %d acknowledged in tenants; "+
+		"set aside: %d denied, %d ended; budget: %d lost to trims, %d refused",
 		o.faults, o.leaders, o.connections, o.acked, o.delivered, o.entries, o.snapshots, o.sent>>10, o.took.Round(time.Millisecond),
-		o.disks, h.Recorded, h.Trimmed/len(nodes()), h.Replayed, h.Gaps, h.Yes, h.No, h.ReceiptsUnknown, h.OrderlyLeaves, h.KeyMoves, h.LostWithSession, h.Delayed, o.ackedInTenants)
+		o.disks, h.Recorded, h.Trimmed/len(nodes()), h.Replayed, h.Gaps, h.Yes, h.No, h.ReceiptsUnknown, h.OrderlyLeaves, h.KeyMoves, h.LostWithSession, h.Delayed, o.ackedInTenants,
+		h.SetAsideDenied, h.SetAsideEnded, h.LostToTrims, h.Refused)
 }
 
 // TestSchedules plays schedules and judges each.
@@ -64,6 +72,7 @@ func TestSchedules(t *testing.T) {
 	start := time.Now()
 	var mu sync.Mutex
 	var all outcome
+	var played int // The flag -run can leave schedules out.
 	// The group ends when all that run in parallel have.
 	t.Run("seed", func(t *testing.T) {
 		for _, seed := range chosen {
@@ -75,11 +84,16 @@ func TestSchedules(t *testing.T) {
 				mu.Lock()
 				defer mu.Unlock()
 				all.add(o)
+				played++
 			})
 		}
 	})
 	took := time.Since(start)
 	t.Logf("%d schedules from seed %d in %v, %.0f a minute: %v", len(chosen), chosen[0], took.Round(time.Millisecond), float64(len(chosen))/took.Minutes(), all)
+	isDefault := os.Getenv("SIM_FAULTS")+os.Getenv("SIM_BUDGET")+os.Getenv("SIM_SEED")+os.Getenv("SIM_SCHEDULES") == "" && !testing.Short()
+	if h := all.history; isDefault && played == len(chosen) && min(h.SetAsideDenied, h.SetAsideEnded, h.LostToTrims, h.Refused) == 0 {
+		t.Error("the default schedules must set jobs aside for both causes, trim a session and refuse a publish")
+	}
 }
 
 // play plays one schedule in a bubble of its own.
@@ -116,8 +130,8 @@ func (c *cluster) run() {
 		c.fail("a new cluster does not come up: %v", err)
 	} else if err := c.defineHistory(); err != nil {
 		c.fail("the history cannot be defined: %v", err)
-	} else if err := c.setStrategy(); err != nil {
-		c.fail("the strategy cannot be set: %v", err)
+	} else if err := c.configureQueues(); err != nil {
+		c.fail("the queues cannot be configured: %v", err)
 	} else if w, err := c.gather(); err != nil {
 		c.fail("the clients do not come in: %v", err)
 	} else {
@@ -135,6 +149,8 @@ func (c *cluster) run() {
 			c.fail("the cluster does not heal: %v", err)
 		} else if err := await(patience, c.hasSegment); err != nil {
 			c.fail("%v", err)
+		} else if err := errors.Join(c.awaitFullBudget(), poll.UntilNil(patience, 100*time.Millisecond, c.hasSetAside)); err != nil {
+			c.fail("%v", err)
 		}
 		time.Sleep(500 * time.Millisecond) // under load
 		if err := w.finish(); err != nil {
@@ -151,6 +167,31 @@ func (c *cluster) run() {
 		c.stop(n)
 	}
 	c.reaper.Wait()
+	if err := c.recordTrims(); err != nil {
+		c.fail("%v", err)
+	}
+}
+
+// configureQueues returns when all nodes have the pool's strategy, the workers' rules and the budget.
+func (c *cluster) configureQueues() error {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	return errors.Join(c.setStrategy(ctx), c.denyTopics(ctx), c.setBudget(ctx), await(patience, c.ready))
+}
+
+// demandQueues adds to the judge's options what the plan's ACL rules, ending group and budget must have caused.
+func (p *plan) demandQueues(o judge.Options) judge.Options {
+	o.OnlyQueuesRefuse = true
+	if p.denied != nil {
+		o.MinDenied = 1
+	}
+	if p.hasEndingGroup {
+		o.MinEnded = 1
+	}
+	if p.budget != nil {
+		o.MinLostToTrims, o.MinRefused = 1, 1
+	}
+	return o
 }
 
 // faultGrace is how long a fault that is over may yet show.
@@ -171,11 +212,23 @@ func (c *cluster) judge() *judge.Report {
 			c.images = append(c.images, im)
 		}
 	}
-	if err := c.trace.judge(c.images, c.plan.keepDead); err != nil {
+	var reported int // jobs that were lost with a member's session
+	countLostJobs := func(events []fsm.Event) {
+		for _, e := range events {
+			if e.Kind == fsm.EventShareDropped {
+				reported += int(e.Number)
+			}
+		}
+	}
+	if err := c.trace.judge(c.images, c.plan.keepDead, countLostJobs); err != nil {
 		c.fail("%v", err)
 	}
-	report := judge.Check(c.rec.Events(), c.plan.demandHistory(judge.Options{MinAcked: 10, MinOwed: 10, FaultGrace: faultGrace,
-		WillLate: willLate, DrainGrace: drainGrace, MaxInflight: c.plan.load.inflight, MaxIdle: maxIdle, MinDelayed: c.plan.minDelayed}))
+	options := judge.Options{MinAcked: 10, MinOwed: 10, FaultGrace: faultGrace,
+		WillLate: willLate, DrainGrace: drainGrace, MaxInflight: c.plan.load.inflight, MaxIdle: maxIdle, MinDelayed: c.plan.minDelayed}
+	report := judge.Check(c.rec.Events(), c.plan.demandQueues(c.plan.demandHistory(options)))
+	if lost := report.Stats.LostWithSession; lost > reported {
+		c.fail("%d QoS 2 jobs were lost with their members' sessions, but only %d were reported", lost, reported)
+	}
 	if !report.OK() {
 		c.fail("the clients complain: %s", report)
 	}

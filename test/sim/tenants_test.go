@@ -62,7 +62,7 @@ func (w *crowd) startTenants(ctx context.Context) {
 // judgeTenants judges each tenant as if it were alone, and returns how many of their messages were acknowledged.
 func (c *cluster) judgeTenants() (acked int) {
 	for _, t := range c.tenants {
-		report := judge.Check(t.Events(), judge.Options{MinAcked: 3, MinOwed: 3, MinDelayed: 1, FaultGrace: faultGrace, DrainGrace: drainGrace})
+		report := judge.Check(t.Events(), judge.Options{MinAcked: 3, MinOwed: 3, MinDelayed: 1, FaultGrace: faultGrace, DrainGrace: drainGrace, OnlyQueuesRefuse: true})
 		if acked += report.Stats.Acked; !report.OK() {
 			c.fail("the clients of tenant %s complain: %s", t.Name, report)
 		}

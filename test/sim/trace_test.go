@@ -84,6 +84,16 @@ func (t *trace) upTo(after, index uint64) []*raft.Log {
 	return logs
 }
 
+// lastIndex returns the index of the newest entry that a node has applied.
+func (t *trace) lastIndex() (last uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for index := range t.entries {
+		last = max(last, index)
+	}
+	return last
+}
+
 // extent tells how many entries were applied, and how many leaders they are of.
 func (t *trace) extent() (entries, leaders int) {
 	t.mu.Lock()
