@@ -275,7 +275,8 @@ func (l *crowd) stop() {
 			l.x.T.Error(err)
 		}
 	}
-	// A job whose workers went away twice waits before its next attempt.
+	// A job whose workers went away twice waits before its next attempt. None may be set aside, because every group
+	// keeps a member that may read all jobs. So the judge needs no list of those, and demands that each job is done.
 	harness.Await(l.x.T, 3*harness.Patience, func() bool {
 		groups, err := l.x.Leader().AdminOf("").ListShares(context.Background(), api.ShareQuery{})
 		return err == nil && !slices.ContainsFunc(groups.Items, func(g api.ShareGroup) bool { return g.Retrying+g.Refused > 0 })

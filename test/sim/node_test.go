@@ -275,8 +275,8 @@ func (p *process) releaseGhosts() {
 	}
 	for client, epoch := range ghosts {
 		if p.ghosts[client] == epoch && p.consensus.HasLease() {
-			p.Submit(&logpb.Item{Kind: &logpb.Item_Release{Release: &logpb.Release{Client: client, Epoch: uint64(epoch), Will: true}}},
-				func(fsm.Result) {})
+			release := &logpb.Release{Client: client, Epoch: uint64(epoch), Will: true, UnconfirmedSince: new(uint64(0))}
+			p.Submit(&logpb.Item{Kind: &logpb.Item_Release{Release: release}}, func(fsm.Result) {})
 		}
 	}
 	p.ghosts = ghosts
