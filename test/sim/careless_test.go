@@ -166,11 +166,7 @@ func (p *carelessPool) finish() error {
 	p.isCareful = true
 	p.mu.Unlock()
 	return poll.UntilNil(carelessPatience, 200*time.Millisecond, func() error {
-		list, err := p.c.listSetAside(p.sharedFilter())
-		aside := map[string]bool{}
-		for _, job := range list {
-			aside[string(job.Message.Payload)] = true
-		}
+		aside, err := p.setAside()
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		var missing []string
@@ -188,4 +184,22 @@ func (p *carelessPool) finish() error {
 		}
 		return err
 	})
+}
+
+// setAside returns the jobs that the first node lists as failed. That includes one that waits for another attempt, as the
+// poison does for ever once the pool has no other work.
+func (p *carelessPool) setAside() (jobs map[string]bool, err error) {
+	if p.c.node(nodes()[0]) == nil {
+		return nil, errFirstNodeDown
+	}
+	store := p.c.node(nodes()[0]).store
+	jobs = map[string]bool{}
+	for queue := range store.FailureQueues(carelessGroup) {
+		list, readErr := readQueue(store, queue)
+		err = errors.Join(err, readErr)
+		for _, q := range list {
+			jobs[string(q.Message.Payload)] = true
+		}
+	}
+	return jobs, err
 }
