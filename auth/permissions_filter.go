@@ -7,10 +7,12 @@ import (
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
 
-// ReceivesAllOf reports whether MayReceive is certain to allow every topic that matches a filter. It is false for a tenant's
-// client and for a filter that begins with $, because more than the receive rules decides there.
+// ReceivesAllOf reports whether MayReceive is certain to allow every topic that matches a filter. It is false if such a topic
+// can begin with $, because more than the receive rules decides there. A tenant's first wildcard matches those too, since the
+// stored filter begins with the tenant's prefix.
 func (r *Rights) ReceivesAllOf(filter string) bool {
-	if r.namespace != nil || strings.HasPrefix(filter, "$") {
+	filter = r.readName(filter)
+	if filter == "" || filter[0] == '$' || r.namespace != nil && (filter[0] == '+' || filter[0] == '#') {
 		return false
 	}
 	for _, list := range r.receive {

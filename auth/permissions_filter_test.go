@@ -6,6 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 	"github.com/mqcluster/mqcluster/test/support/seed"
 )
@@ -35,4 +36,14 @@ func TestFilterSummariesAgreeWithMayReceive(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestTenantReceivesAllOfAFilterThatNoSystemTopicMatches(t *testing.T) {
+	r := new(Policy).RightsOf(Who{User: "u", Grant: &Grant{Rules: []Rule{{Action: Subscribe, Filter: "lab/x"}, {Allow: true, Action: Subscribe, Filter: "#"}}}})
+	r.namespace = tenancy.NewNamespace("acme", "t/")
+	for filter, want := range map[string]bool{"t/jobs/#": true, "t/lab/#": false, "t/#": false, "t/+/a": false, "t/$a": false, "other/jobs": false} {
+		if got := r.ReceivesAllOf(filter); got != want {
+			t.Errorf("%s: got %t", filter, got)
+		}
+	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 )
 
 // readRules returns a command that lets a user read all but some filters.
@@ -190,5 +191,32 @@ func TestDowngradedMemberGivesItsJobsBack(t *testing.T) {
 	p.join("m2")
 	p.subscribe("a", "m1", p.epochs["m1"], 0, jobs)
 	p.has("m2", sent...)
+	p.same()
+}
+
+func TestRulesThatDifferInsideATenant(t *testing.T) {
+	const filter = "$share/$acme:g/acme/job/#"
+	p := newPool(t, ShareSpread, 1, 10)
+	p.mustApply(tenantItem("acme", nil))
+	join := func(user string, denied ...string) string {
+		rules, client := readRules(user, denied...), tenancy.ClientID("acme", user)
+		rules.Tenant, rules.GetAclPut().Subject = "acme", tenancy.Subject("acme", auth.UserSubject(user))
+		p.mustApply(tenantUser("acme", user))
+		p.mustApply(rules)
+		p.joinAs(client, &logpb.Reader{User: user}, &logpb.Subscription{Filter: filter, Qos: 1})
+		return client
+	}
+	all := join("acme.all")
+	if st := p.store.state; st.applier.planOf(st.groups[filter]).isSelective {
+		t.Error("each job is checked for a worker that may read all")
+	}
+	p.goes(all)
+	some := join("acme.some", "job/lab")
+	for _, key := range []string{"lab", "open"} {
+		p.publish("b", "pub", p.publisher, "acme/job/"+key, key, 1)
+	}
+	equal(t, "done meanwhile", p.finishAll(some)[some], []string{"open"})
+	join("acme.all")
+	equal(t, "done on its return", p.finishAll(all)[all], []string{"lab"})
 	p.same()
 }
