@@ -120,3 +120,52 @@ func TestTenantRemovalDeletesWhatItsGroupsSetAside(t *testing.T) {
 	r.removeTenant("acme")
 	wantValue(t, len(r.store.ShareFilters())+r.store.state.placeholders, 0)
 }
+
+func TestEndedGroupSurvivesARestore(t *testing.T) {
+	for _, count := range []int{3, maxEndCopies + 100} { // The longer backlog is set aside without a copy.
+		p := newPool(t, ShareFirst, 1, 1000, "m")
+		p.apply(p.publishes(count, 1))
+		p.endSession("m")
+		p.tape = restoreTape(t, p.backup(), restoreTime, restoreSkip)
+		if g := p.status(); g.Refused != uint64(count) || g.Cause != RefusedEnded || p.store.GroupsOf("job/#") != 0 {
+			t.Fatalf("status: %+v", g)
+		}
+		p.join("new")
+		p.retryAll()
+		done := p.finishAll("new")["new"]
+		wantValue(t, len(done), count)
+		for i, payload := range done {
+			wantValue(t, payload, fmt.Sprint(i))
+		}
+	}
+}
+
+// The broker sends no request after its deadline, and needs both times for that.
+func TestRetriedRequestKeepsItsDeadline(t *testing.T) {
+	p := newPool(t, ShareSpread, 1, 2, "m")
+	p.mustApply(&logpb.Item{Kind: &logpb.Item_AdminPublish{AdminPublish: &logpb.AdminPublish{Topic: "job/a", Qos: 1, Expiry: new(uint32(5)), Deadline: 1234}}})
+	before := p.held("m")[0].Message
+	p.endSession("m")
+	p.stamp += 60_000
+	p.join("new")
+	p.retryAll()
+	if m := p.held("new")[0].Message; m.Deadline != 1234 || m.ExpiresAt == 0 || m.ExpiresAt != before.ExpiresAt {
+		t.Errorf("%+v has become %+v", before, m)
+	}
+}
+
+func TestEndedGroupTakesRoomButIsNotFull(t *testing.T) {
+	r := newBudgetTape(t, Level)
+	r.away("worker", jobs)
+	r.flood("job/a", testBudget)
+	r.settle()
+	r.wantFull(jobs)
+	r.mustApply(&logpb.Item{Kind: &logpb.Item_SessionEnd{SessionEnd: &logpb.SessionEnd{Client: "worker"}}})
+	r.away("other", "$share/h/data")
+	r.flood("data", testBudget/10)
+	wantValue(t, r.settle(), 0)
+	r.wantFull("$share/h/data")
+	r.away("worker", jobs)
+	wantValue(t, r.settle(), 0)
+	r.wantFull(jobs, "$share/h/data")
+}

@@ -143,7 +143,24 @@ func (p *trimPlanner) findFullQueues(full FullQueues, owner string, o *ownerBack
 			p.rooms = append(p.rooms, ProtectedRoom{Tenant: owner, InMessages: unit == 0, Used: used, Limit: first})
 		}
 	}
+	unlistEnded(full, o.protected)
 	return nil
+}
+
+// unlistEnded removes the share groups that have ended from full. They take room, but nothing joins them, and there can be
+// any number of them.
+func unlistEnded(full FullQueues, list []protectedBacklog) {
+	if len(full) == 0 {
+		return
+	}
+	canGrow := map[string]bool{} // Several groups can have one name here.
+	for _, b := range list {
+		canGrow[b.queue] = canGrow[b.queue] || !b.s.isRefusedQueue() || !b.sub.filter.group.hasEnded()
+	}
+	maps.DeleteFunc(full, func(name, _ string) bool {
+		grows, isListed := canGrow[name]
+		return isListed && !grows
+	})
 }
 
 // markFull adds to full, once a limit is reached, each queue that holds more than its equal part of a further sixteenth. So
