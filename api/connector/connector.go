@@ -137,6 +137,8 @@ type Moved struct {
 	// Messages that were not moved, because a queue limit would have dropped other messages.
 	Left int    `json:"left,omitempty"`
 	Full string `json:"full,omitempty"` // the limit that was reached, and the remedy
+	// Set if the cause is not a limit, but that a filter of a share group has no members. full then names that filter.
+	NoMembers bool `json:"no_members,omitempty"`
 }
 
 // List has all connectors.

@@ -116,6 +116,7 @@ func (s *Service) settle(ctx context.Context, q api.ShareSelection, retry bool) 
 		if out.Left, out.Full, err = s.checkMembers(filters); err != nil {
 			return out, err
 		}
+		out.NoMembers = out.Full != ""
 	}
 	if q.Position != 0 && out.Messages == 0 && out.Full == "" {
 		return out, api.NoRefusedMessageError(q)

@@ -194,7 +194,7 @@ func TestEndedGroupWaitsForAnOperator(t *testing.T) {
 		t.Errorf("listed: %+v, %v", page, err)
 	}
 	moved, err := s.RetryShareRefused(t.Context(), api.ShareSelection{Name: "g"})
-	if err != nil || moved.Messages != 0 || moved.Left != 5 || !strings.Contains(moved.Full, "has no members") {
+	if err != nil || moved.Messages != 0 || moved.Left != 5 || !moved.NoMembers || !strings.Contains(moved.Full, "has no members") {
 		t.Errorf("a retry without members: %+v, %v", moved, err)
 	}
 	join(t, n, "m", "$share/g/a")

@@ -6,11 +6,20 @@ import (
 	"errors"
 	"net/url"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
+
+// poolDiscardAtEnd discards what a pool sets aside when its sessions end, because that would raise an alarm in later tests.
+func (c *cluster) poolDiscardAtEnd(name string) {
+	admin := c.api(c.token("admin"))
+	c.t.Cleanup(func() { // With up_to, it is no error if the pool has gone.
+		admin.want(200, c.nodes[0], "POST", "shares/"+url.PathEscape(name)+"/discard", `{"up_to":1000000000}`)
+	})
+}
 
 // poolJoin connects a worker that holds two messages at a time, and acknowledges none. Its session ends with the test.
 func (c *cluster) poolJoin(client, filter string) *rawmqtt.Client {
@@ -19,6 +28,7 @@ func (c *cluster) poolJoin(client, filter string) *rawmqtt.Client {
 	setup.Must(c.t, err)
 	worker.Timeout = patience
 	admin := c.api(c.token("admin"))
+	c.poolDiscardAtEnd(strings.Split(filter, "/")[1])
 	c.t.Cleanup(func() {
 		_ = worker.Close()
 		admin.want(200, c.nodes[0], "DELETE", "sessions/"+url.PathEscape(client), "")
@@ -124,6 +134,25 @@ func TestPoolRejectedMessages(t *testing.T) {
 	if eval[bool](viewer, says("main", "Rejected messages")) {
 		t.Error("a viewer is shown the list, which has payloads")
 	}
+}
+
+func TestPoolRetryNamesTheFilterWithoutMembers(t *testing.T) {
+	c := shared(t)
+	c.poolJoin("ple-stays", "$share/ple/ple/a")
+	goes := c.poolJoin("ple-goes", "$share/ple/ple/b")
+	c.managePublish("ple/b", "left behind")
+	setup.Must(t, goes.Close())
+	// A clean start ends the subscription, and leaves a session for the cleanup to end.
+	again, err := rawmqtt.Dial(t.Context(), c.nodes[0].Clients, nil, 5)
+	setup.Must(t, err)
+	_, err = again.Connect(rawmqtt.Connect{Version: 5, ClientID: "ple-goes", CleanStart: true, Properties: []rawmqtt.Property{rawmqtt.Int(rawmqtt.SessionExpiry, 3600)}})
+	setup.Must(t, errors.Join(err, again.Close()))
+	b := c.openAs(t, "operator")
+	b.goTo("pool?name=ple")
+	b.see("main", "The last member left before it was done")
+	b.see("main", "Retry all")
+	b.click("Retry all")
+	b.see("body", "Still rejected: 1. A topic filter has no members")
 }
 
 func poolFailureSeed(c *cluster) {

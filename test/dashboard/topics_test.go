@@ -322,6 +322,7 @@ func TestTestCommand(t *testing.T) {
 	c.topicsSubscriber(c.nodes[1], "gate-10", true, "gate/#", "gate/+")
 	c.topicsSubscriber(c.nodes[2], "gate-9", false, "gate/+")
 	c.topicsOffline("gate-asleep", "gate/#", "gate/+", "gate-away")
+	c.poolDiscardAtEnd("workers")
 	c.topicsOffline("gate-worker-1", "$share/workers/gate/open")
 	c.topicsOffline("gate-worker-2", "$share/workers/gate/open")
 

@@ -52,7 +52,9 @@ export async function moveAll(step) {
     messages += moved.messages;
     upTo = moved.up_to;
     if (moved.kept) toast(tn(moved.kept, '{n} message cannot be retried.', '{n} messages cannot be retried.'), true);
-    if (moved.full) toast(t('Still rejected: {n}, because the queue is nearly full. Retry them when it has shrunk.', { n: count(moved.left ?? 0) }), true);
+    const left = { n: count(moved.left ?? 0) };
+    if (moved.no_members) toast(t('Still rejected: {n}. A topic filter has no members: start a worker that subscribes to it, and retry.', left), true);
+    else if (moved.full) toast(t('Still rejected: {n}, because the queue is nearly full. Retry them when it has shrunk.', left), true);
     if (!moved.more) return messages;
   }
 }

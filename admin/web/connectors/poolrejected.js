@@ -32,14 +32,9 @@ const reasonOf = m => causes[m.cause] ?? [
  */
 export function rejectedOfPool(page, path) {
   if (!may('operator')) return { section: [], update() {} };
-  let hasMembers = true;
 
   /** @param {number} [position] */
   async function retry(position) {
-    if (!hasMembers) {
-      toast(t('The pool has no members. Start a worker, and then retry.'), true);
-      return;
-    }
     await moveAll(upTo => api('POST', '/v1/shares/{name}/retry', { path, body: { position, up_to: upTo } }))
       .then(reportRetried).finally(reload);
   }
@@ -67,7 +62,6 @@ export function rejectedOfPool(page, path) {
     section: [h('h2', {}, t('Rejected messages')), element],
     /** @param {Schema<'ShareGroup'>} pool */
     update(pool) {
-      hasMembers = pool.member_count > 0;
       retryAll.hidden = discardAll.hidden = !pool.refused && !pool.retrying;
     },
   };
