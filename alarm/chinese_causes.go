@@ -70,6 +70,7 @@ var chineseCauses = map[string]string{ //nolint:gosec // translations, not crede
 	"queue full, oldest messages dropped":                                          "队列已满，最早的消息被丢弃",
 	"messages of a share group deleted with a subscription or session":             "共享订阅组的消息随订阅或会话一起被删除",
 	"backlog of a share group full, oldest messages dropped":                       "共享订阅组的积压已满，最早的消息被丢弃",
+	"queued messages dropped because they exceeded queue.max_age or expired":       "排队消息超过 queue.max_age 或已过期，已被丢弃",
 	"no room for the queue of a removed user, messages dropped":                    "队列空间不足，已删除用户的排队消息被丢弃",
 	"publish refused, because a connector or share group is full":                  "连接器或共享订阅组的队列已满，消息发布被拒绝",
 	"cluster-wide queue limit reached, oldest messages dropped":                    "已达到集群的队列总上限，最早的消息被丢弃",

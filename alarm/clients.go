@@ -90,6 +90,7 @@ func checkTrouble(add func(level, kind, format string, args ...any), t *problems
 	switch {
 	case t.Reason == problems.ShareRefused, t.Reason == problems.ShareFailed && !t.IsPersistent(): // see checkShareGroups
 	case t.Reason == problems.ShareAbandoned, t.Reason == problems.ShareUnreadable: // likewise
+	case t.Reason == problems.QueueAged: // the operator has declared such messages useless
 	case t.Reason == problems.AckSkipped, t.Reason == problems.WindowStuck: // a message that fails again raises an alarm
 	case t.Reason == problems.LeftUnfinished && t.Last.Sub(t.Since) < time.Minute: // as during a failover
 	case t.Reason == problems.NotAcknowledging, t.Reason == problems.LeftUnfinished:

@@ -112,7 +112,7 @@ var kinds = map[string]kindInfo{
 	devicesOffline:  {title: "Devices offline: {about}", titleZH: "设备离线：{about}"},
 	topicsSilent:    {title: "Topics are silent: {about}", titleZH: "主题无消息：{about}"},
 	clientsRefused:  {title: "Clients are being refused", titleZH: "客户端被拒绝", depends: onAnyNode},
-	messagesDropped: {title: "Messages are being dropped", titleZH: "消息被丢弃", depends: onAnyNode},
+	messagesDropped: {title: "Messages are dropped or overdue", titleZH: "消息被丢弃或已逾期", depends: onAnyNode},
 	clientIDFlaps:   {title: "Duplicate client ID", titleZH: "客户端 ID 重复", depends: onAnyNode},
 	consumerStalled: {title: "A consumer makes no progress", titleZH: "订阅者停止处理消息", depends: onAnyNode},
 	"panic":         {title: "A bug has ended a connection", titleZH: "程序错误导致连接中断", depends: onAnyNode},

@@ -39,6 +39,8 @@ type closeInfo struct {
 	reason byte
 	// lost means that the connection no longer owns its session, so it proposes no disconnect record.
 	lost bool
+	// tooSlow means that the node has no room for the messages that wait for the client.
+	tooSlow bool
 	// will requests the will, and grace delays it and the session expiry by that many seconds.
 	will  bool
 	grace uint32
@@ -80,7 +82,7 @@ func (c *client) disconnectLocked(s closeInfo) {
 	}
 	c.out.closing = true
 	c.out.end = s
-	if s.reason == codec.ReasonQuotaExceeded {
+	if s.tooSlow {
 		countLostMessages(c)
 	}
 	c.out.discardQueued()
@@ -287,6 +289,10 @@ func (c *client) closeAndWait() {
 	o.closed = true
 	o.receipts.close()
 	o.discardQueued()
+	if lost := o.lostAtClose(); lost > 0 {
+		// They stay out of the node's total of drops, which shows trouble, because any ordinary disconnect can leave some.
+		c.b.m.dropsBy[dropDisconnected].Add(float64(lost))
+	}
 	o.reads.endWrite()
 	c.updateBacklog()
 	c.mu.Unlock()

@@ -186,7 +186,7 @@ func (c *client) evict(reason, why string, detail ...any) {
 	if reason == problems.Stalled || reason == problems.WindowStuck || c.flow.isStalled(c.b.tick.Load()) {
 		cause = fsm.ReasonStalled
 	}
-	c.disconnect(closeInfo{reason: codec.ReasonQuotaExceeded, will: true, cause: cause, text: why})
+	c.disconnect(closeInfo{reason: codec.ReasonQuotaExceeded, tooSlow: true, will: true, cause: cause, text: why})
 	if writing {
 		c.closeSocketAsync() // DISCONNECT would not get through, and the writer holds memory
 	}

@@ -40,7 +40,7 @@ func (b *Broker) EvictForMemory(user string, bytes int64) (ended int) {
 		ended++
 		o.c.recordRefusal(refusedMemory, "bytes", o.bytes)
 		o.c.disconnect(closeInfo{
-			reason: codec.ReasonQuotaExceeded, will: true, cause: fsm.ReasonLimit,
+			reason: codec.ReasonQuotaExceeded, tooSlow: true, will: true, cause: fsm.ReasonLimit,
 			text: "the server is low on memory, and this client is using a large share of it",
 		})
 	}

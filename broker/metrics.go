@@ -21,6 +21,7 @@ const (
 	dropDiskFull      = "disk_full"
 	dropMoved         = "client_moved"
 	dropOvertaken     = "overtaken"
+	dropDisconnected  = "disconnected"
 )
 
 type metrics struct {
@@ -56,7 +57,9 @@ func newMetrics(reg prometheus.Registerer, b *Broker, more ...prometheus.Collect
 		Name: "mqcluster_broker_dropped_messages_total", Help: "Messages that were not delivered, by reason.",
 	}, []string{"reason"})
 	s.Add(drops)
-	for _, r := range []string{dropQueueFull, dropExpired, dropDenied, dropPublishDenied, dropTooLarge, dropUnproposed, dropDiskFull, dropMoved, dropOvertaken} {
+	for _, r := range []string{
+		dropQueueFull, dropExpired, dropDenied, dropPublishDenied, dropTooLarge, dropUnproposed, dropDiskFull, dropMoved, dropOvertaken, dropDisconnected,
+	} {
 		m.dropsBy[r] = drops.WithLabelValues(r)
 	}
 	refusals := prometheus.NewCounterVec(prometheus.CounterOpts{

@@ -159,25 +159,8 @@ func (c *client) dropOldestQoS0(keep int) bool {
 // is being written stays in the backlog. The caller holds mu, and c is not closing.
 func disconnectSlowReader(c *client, why string) {
 	sending := c.out.sending
-	c.disconnectLocked(closeInfo{reason: codec.ReasonQuotaExceeded, will: true, cause: fsm.ReasonLimit, text: why})
+	c.disconnectLocked(closeInfo{reason: codec.ReasonQuotaExceeded, tooSlow: true, will: true, cause: fsm.ReasonLimit, text: why})
 	c.closeDeadline.Store(c.b.tick.Load() + int64(max(c.cfg.StallTimeout, closeTimeout)))
 	c.out.sending = sending
 	c.chargeShared(sending)
-}
-
-// countLostMessages counts and reports the queued QoS 1 and 2 messages that end with c's connection, because no stored
-// session state refers to them. The caller holds mu.
-func countLostMessages(c *client) {
-	count := func(q *fifo[outMessage]) {
-		for i := range q.len() {
-			if m := q.at(i); !m.durable && !m.qos2Logged && m.retained == nil && m.replayed == nil && m.id == 0 {
-				c.countDrop(dropQueueFull, m.m, 0)
-				c.addToReport(&c.droppedFull, 1)
-			}
-		}
-	}
-	count(&c.out.queue)
-	for _, f := range c.out.retained.deliveries {
-		count(&f.deferred)
-	}
 }

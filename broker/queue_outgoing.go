@@ -17,17 +17,19 @@ import (
 // and 2. A durable message is one that is also in the session's stored queue. It is held in memory only
 // while the connection keeps up. Otherwise the connection is behind, and the writer reads it from the store.
 type outgoing struct {
-	open          bool // CONNACK is queued, so the writer may run
-	writing       bool // the writer goroutine is running, or the reader writes a PINGRESP
-	woken         bool // wakeWriter was called; see tryWritePingresp
-	closing       bool // only control is still written, and then the socket is closed
-	hungUp        bool // the last writer has ended the stream, or has failed
-	writeFailed   bool // a write failed; what the client has sent is still read
-	awaitsRelease bool // DISCONNECT waits until the disconnect record is applied
-	released      bool // the disconnect record has been submitted
-	aborted       bool // the socket is being closed without waiting for the writer
-	closed        bool // the connection has been cleaned up
-	sessionLost   bool // the session has a newer connection
+	open          bool  // CONNACK is queued, so the writer may run
+	writing       bool  // the writer goroutine is running, or the reader writes a PINGRESP
+	woken         bool  // wakeWriter was called; see tryWritePingresp
+	closing       bool  // only control is still written, and then the socket is closed
+	hungUp        bool  // the last writer has ended the stream, or has failed
+	writeFailed   bool  // a write failed; what the client has sent is still read
+	awaitsRelease bool  // DISCONNECT waits until the disconnect record is applied
+	released      bool  // the disconnect record has been submitted
+	aborted       bool  // the socket is being closed without waiting for the writer
+	closed        bool  // the connection has been cleaned up
+	sessionLost   bool  // the session has a newer connection
+	queueCounted  bool  // the queued messages that end with the connection have been counted
+	unsent        int32 // how many those were, unless they were counted as dropQueueFull
 	end           closeInfo
 
 	control []byte // encoded control packets, which are written before any message
@@ -192,6 +194,7 @@ type outMessage struct {
 
 // discardQueued empties the send queues of a closing connection and releases its backlog charge.
 func (o *outgoing) discardQueued() {
+	o.countUnsent()
 	o.releaseReads()
 	o.dropPending()
 	o.replays.discardBuffered()

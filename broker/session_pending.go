@@ -40,6 +40,9 @@ func (o *outgoing) dropPending() {
 		case m.dup:
 		case m.qos == 1:
 			o.inflight.remove(m.id)
+			if m.isTransient() {
+				o.unsent++
+			}
 		case m.qos == 2 && m.shared && o.member != nil:
 			o.member.unsent = append(o.member.unsent, uint64(m.pos))
 		}

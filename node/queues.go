@@ -228,7 +228,8 @@ func (q *queueLimiter) reviewFloods(ctx context.Context, now int64) {
 	q.n.store.ReviewFloods(now)
 }
 
-// recordTrim reports to the problem registry which queues were full. Messages that expired are not reported.
+// recordTrim reports to the problem registry which queues were full, and what queue.max_age has deleted. Without that
+// setting, messages that expired are not reported.
 func (q *queueLimiter) recordTrim(t *logpb.Trim) {
 	const line = "a queue is full; dropping its oldest messages"
 	var limit []any
@@ -241,6 +242,11 @@ func (q *queueLimiter) recordTrim(t *logpb.Trim) {
 	}
 	if t.Reason == fsm.TrimTotalMessages || t.Reason == fsm.TrimTotalBytes {
 		q.n.problems.Record(problems.Report{Reason: problems.QueuesFull, Count: int(t.Dropped), Detail: limit, Line: line})
+	}
+	if t.Reason == fsm.TrimAge && q.n.store.Limits().MaxAge > 0 {
+		q.n.problems.Record(problems.Report{
+			Reason: problems.QueueAged, Count: int(t.Dropped), Detail: limit, Line: "dropping queued messages that are too old",
+		})
 	}
 	for _, s := range t.Sessions {
 		dropped := int(q.trimmer.Dropped(s.Client))

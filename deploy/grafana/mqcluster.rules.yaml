@@ -283,7 +283,7 @@ groups:
           description: 'It is 80% full, or will be full within a day. mqcluster alarm list names the queue and the remedy.'
           runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclusterqueuesnearlimit
       - alert: MqclusterMessagesDropped
-        expr: 'sum by (job, namespace, cluster, instance, reason) (rate(mqcluster_broker_dropped_messages_total{reason!~"expired|publish_denied|receive_denied"}[5m])) > 10'
+        expr: 'sum by (job, namespace, cluster, instance, reason) (rate(mqcluster_broker_dropped_messages_total{reason!~"disconnected|expired|publish_denied|receive_denied"}[5m])) > 10'
         for: 5m
         labels:
           severity: warning

@@ -57,6 +57,7 @@ const (
 	EMQXTopic = "emqx_topic" // a subscription is to a system topic of EMQX that has no equivalent
 
 	QueueRefusing  = "queue_refusing"  // a message was refused, because it would join a full connector or share group
+	QueueAged      = "queue_aged"      // queued messages were deleted for their age while queue.max_age was set
 	QueueAbandoned = "queue_abandoned" // the queues were full, and a session that nobody can resume has lost its messages
 
 	DelayedLate   = "delayed_late"   // a delayed message was overdue
@@ -281,6 +282,8 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 			"inspect it with mqcluster share refused GROUP, and then use --retry or --clear"
 	case QueuesFull:
 		return KindQueue, "cluster-wide queue limit reached, oldest messages dropped", "end unused sessions with mqcluster session end, enlarge the volumes, or raise queue.total_messages and queue.total_bytes if they are set"
+	case QueueAged:
+		return KindQueue, "queued messages dropped because they exceeded queue.max_age or expired", "if subscribers need older messages, raise queue.max_age with mqcluster setting set"
 	case QueueAbandoned:
 		return KindQueue, "no room for the queue of a removed user, messages dropped", "end the session with mqcluster session end"
 	case QueueRefusing:

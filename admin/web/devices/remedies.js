@@ -215,6 +215,11 @@ export const remedies = {
     en: 'end the sessions that are no longer used, enlarge the volumes, or raise queue.total_messages and queue.total_bytes if they are set',
     zh: '结束不再使用的会话、扩大存储卷，或提高已设置的 queue.total_messages 和 queue.total_bytes',
   },
+  queue_aged: {
+    pages: ['queues'], cause: '排队消息超过 queue.max_age 或已过期，已被丢弃',
+    en: 'if subscribers need older messages, raise queue.max_age',
+    zh: '如果订阅者需要更早的消息，请调高 queue.max_age',
+  },
   queue_abandoned: {
     pages: ['queues'], cause: '队列空间不足，已删除用户的排队消息被丢弃',
     en: 'end the session',

@@ -57,6 +57,7 @@ func TestConnectorQueueCommands(t *testing.T) {
 		harness.ConnectPublisher(t, n.Plain).Pub("plant/x", 1, false, "bad")
 		c.AwaitQueueCounts("hook", "a rejected one", func(q harness.QueueCounts) bool { return q.Rejected == 1 })
 		n.CLI("connector", "refused", "hook", "--clear")
+		harness.Says(t, n.CLI("audit", "list"), "session/purge", "messages: 1")
 		want.Dropped++
 		if c.WantQueueCounts("hook", want); n.Metric(`mqcluster_connector_outcome_messages{connector="hook",outcome="dropped"}`) != float64(want.Dropped) {
 			t.Error("the metric differs")

@@ -129,6 +129,36 @@ func (s deletionSite) refuseJob() {
 	setup.Must(s.T, c.Send([]byte{rawmqtt.PUBACK << 4, 3, byte(job.ID >> 8), byte(job.ID), 0x80}))
 }
 
+// denyBegunJob denies the topic t during a QoS 2 delivery. That ends a subscription to t, but not one to a wider filter.
+func (s deletionSite) denyBegunJob(filter string) {
+	c, _ := s.holdOne(filter, 2)
+	setup.Must(s.T, c.Close())
+	s.AwaitDisconnected("", "reader")
+	s.revoke()
+	s.connect(harness.Persistent("reader", 3600))
+}
+
+// leaveCleanSession ends a clean session that has one message in flight and two queued. The message that a persistent
+// session has in flight at the same time is kept, and must not be counted.
+func (s deletionSite) leaveCleanSession(qos byte) {
+	var readers []*harness.Client
+	for _, o := range []rawmqtt.Connect{harness.Persistent("kept", 3600), harness.Clean("reader")} {
+		o.Properties = append(o.Properties, rawmqtt.Int(rawmqtt.ReceiveMaximum, 1))
+		c := s.connect(o)
+		c.AutoAck = false
+		c.Sub(rawmqtt.Sub("t", qos))
+		readers = append(readers, c)
+	}
+	p := s.connect(harness.Clean("publisher"))
+	for range 3 {
+		p.Pub("t", qos, false, "x")
+	}
+	for _, c := range readers {
+		c.Messages(1, harness.Patience)
+		setup.Must(s.T, c.Disconnect(0))
+	}
+}
+
 func (s deletionSite) denyQueued() {
 	s.queueForOfflineSession(2)
 	s.revoke()
@@ -169,14 +199,18 @@ func TestDeletionsAreCountedAndReported(t *testing.T) {
 		{queue, "tenant_bytes", 2, problems, "queue_full", deletionSite.exceedTenantQuota},
 		{queue, "messages", 2, problems, "queue_full", func(s deletionSite) { s.exceed("queue.max_messages", "1") }},
 		{queue, "bytes", 2, problems, "queue_full", func(s deletionSite) { s.exceed("queue.max_bytes", "64KiB") }},
-		{queue, "age", 3, "", "", func(s deletionSite) { s.exceed("queue.max_age", "2s") }},
+		{queue, "age", 3, problems, "queue_aged", func(s deletionSite) { s.exceed("queue.max_age", "2s") }},
 		{queue, "age", 2, "", "", deletionSite.expire},
 		{queue, "retained_expired", 1, "", "", deletionSite.expire},
 		{queue, "delayed_late", 1, problems, "delayed_late", deletionSite.expireOverdue},
 		{queue, "unsubscribed", 1, timeline, "unsubscribed", deletionSite.unsubscribe},
+		{broker, "disconnected", 3, timeline, "disconnected", func(s deletionSite) { s.leaveCleanSession(1) }},
+		{broker, "disconnected", 3, timeline, "disconnected", func(s deletionSite) { s.leaveCleanSession(2) }},
 		{broker, "too_large", 2, problems, "too_large", deletionSite.exceedPacketSize},
 		{queue, "share_ended", 1, problems, "share_ended", deletionSite.endWorker},
 		{"", "refused job", 0, problems, "share_discarded", deletionSite.refuseJob},
+		{queue, "share_ended", 1, problems, "share_ended", func(s deletionSite) { s.denyBegunJob("$share/g/t") }},
+		{broker, "receive_denied", 1, problems, "share_discarded", func(s deletionSite) { s.denyBegunJob("$share/g/+") }},
 		{broker, "receive_denied", 2, problems, "subscribe_denied", deletionSite.denyQueued},
 		{queue, "delayed_denied", 1, problems, "delayed_denied", deletionSite.denyDelayed},
 		{queue, "will", 1, problems, "will", deletionSite.denyWill},
@@ -197,4 +231,44 @@ func TestDeletionsAreCountedAndReported(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestRemovalsAreCountedAndAudited covers the commands that delete messages together with what holds them.
+func TestRemovalsAreCountedAndAudited(t *testing.T) {
+	inprocess.Test(t, func(t *testing.T) {
+		c := harness.NewCluster(t, harness.Options{Nodes: 1})
+		s := deletionSite{c.Nodes[0]}
+		ended := func(want float64) {
+			t.Helper()
+			const metric = `mqcluster_queue_dropped_total{reason="session_ended"}`
+			harness.Await(t, harness.Patience, func() bool { return s.Metric(metric) == want },
+				func() string { return fmt.Sprintf("%s is %v, want %v", metric, s.Metric(metric), want) })
+		}
+		c.AddUser("sensor", "pw-sensor")
+		s.AddTenants("acme")
+		s.CLI("history", "set", "plant", "t")
+		c.SetConnector("hook", "from: [t]\nwebhook: {url: '%s'}", harness.StartQueueHook(t).URL)
+		s.CLI("connector", "pause", "hook")
+		s.queueForOfflineSession(2)
+
+		s.RefusesCLI([]string{"history", "trim", "plant", "--before", "0"}, "2 of its 2 messages")
+		s.RefusesCLI([]string{"history", "remove", "plant"}, "2 of its 2 messages")
+		s.CLI("history", "trim", "plant", "--before", "0", "--yes")
+		harness.Says(t, s.CLI("history", "show", "plant"), "0 kept, 2 recorded")
+		s.CLI("history", "remove", "plant")
+
+		harness.Says(t, s.CLI("tenant", "move", "acme", "--user", "sensor", "--discard-queues", "--yes"), "with 2 queued messages")
+		ended(2)
+
+		s.LeaveSubscribed("acme", s.DeviceOf("acme"), "away", "u")
+		s.DeviceOf("acme").Must(t, harness.Clean("source")).Pub("u", 1, false, "x")
+		s.CLI("tenant", "suspend", "acme")
+		s.CLI("tenant", "remove", "acme", "--yes")
+		ended(3)
+
+		s.RefusesCLI([]string{"connector", "remove", "hook"}, "2 undelivered and 0 refused messages")
+		s.CLI("connector", "remove", "hook", "--force")
+		harness.Says(t, s.CLI("audit", "list"), "history/trim", "history/remove", "tenant/move", "tenant/remove", "connector/remove")
+		ended(5)
+	})
 }
