@@ -38,11 +38,9 @@ type deliveryTracking struct {
 // stored inline because the map would cost each message several cache misses.
 type inflightTable struct {
 	inlineID uint16 // 0 if inline is unused
-	// freeWhenEmpty is set after the stored queue was read, because a map never shrinks.
-	freeWhenEmpty bool
-	moreLen       int32 // len(more), so that an empty map is never touched
-	inline        inflightMessage
-	more          map[uint16]inflightMessage
+	moreLen  int32  // len(more), so that an empty map is never touched
+	inline   inflightMessage
+	more     map[uint16]inflightMessage
 }
 
 func (s *inflightTable) len() int {
@@ -81,9 +79,7 @@ func (s *inflightTable) remove(id uint16) {
 		return
 	}
 	delete(s.more, id)
-	if s.moreLen = int32(len(s.more)); s.moreLen == 0 && s.freeWhenEmpty {
-		s.more, s.freeWhenEmpty = nil, false
-	}
+	s.moreLen = int32(len(s.more))
 }
 
 func (s *inflightTable) all() iter.Seq2[uint16, inflightMessage] {

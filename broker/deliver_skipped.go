@@ -54,9 +54,7 @@ type ackHistory struct {
 // noteAck records that the client has acknowledged f. The caller holds mu, and settles f afterwards.
 func (c *client) noteAck(f *inflightMessage) {
 	o := &c.out
-	if o.inflight.len() == 0 {
-		o.reads.setReader(false)
-	}
+	o.stopReadingIfDone()
 	if o.lastAckAt = c.b.tick.Load(); !f.durable && !f.skipped {
 		return
 	}

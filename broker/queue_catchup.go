@@ -106,7 +106,8 @@ func (c *client) enqueueChunk(queued []fsm.Queued, at session.Pos, limit int, re
 	default:
 		o.readPos = max(o.readPos, at)
 		if o.lastUnread <= at {
-			o.behind, o.inflight.freeWhenEmpty = false, true
+			o.behind = false
+			o.stopReadingIfDone()
 			c.discardResumed()
 		}
 		c.scheduleProgress()

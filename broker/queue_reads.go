@@ -37,7 +37,7 @@ type connReads struct {
 	// isShort is set for a source whose last read ran out of memory, and tickets has its request for more, if any.
 	isShort [readSources]bool
 	tickets [readSources]*readTicket
-	// isReader is set from when stored messages fill minInflightShare until nothing is in flight.
+	// isReader is set from when stored messages fill minInflightShare until stopReadingIfDone.
 	isReader bool
 
 	bytes   int          // of the queued messages that have a storeRead, as heldBytes would count them
@@ -103,6 +103,15 @@ func (r *connReads) setReader(is bool) {
 		r.budget.readers.Add(1)
 	} else {
 		r.budget.readers.Add(-1)
+	}
+}
+
+// stopReadingIfDone ends a reader's share of the messages in flight once it has caught up and has none. Its table is then
+// freed, because a map never shrinks.
+func (o *outgoing) stopReadingIfDone() {
+	if o.reads != nil && o.reads.isReader && !o.behind && o.inflight.len() == 0 {
+		o.reads.setReader(false)
+		o.inflight.more = nil
 	}
 }
 
