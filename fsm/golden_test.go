@@ -27,7 +27,7 @@ import (
 // wrote. They are never changed once the version is released: every later one
 // reads them, and comes to the same state. UPDATE_GOLDEN=1 writes those of this
 // version.
-const goldenVersion = "v16"
+const goldenVersion = "v17"
 
 func golden(name string) string { return filepath.Join("testdata", goldenVersion, name) }
 
