@@ -139,7 +139,7 @@ func (f wakingFleet) prepare(t *testing.T, n *harness.Node, noise harness.BulkNo
 	c, err := harness.DialBulk(n, harness.Clean("server"))
 	setup.Must(t, err)
 	defer c.Close()
-	first := byte(rawmqtt.PUBLISH<<4 | 2)
+	first := rawmqtt.PUBLISH<<4 | 2
 	if f.isRetained {
 		first |= 1
 	}
