@@ -12,7 +12,7 @@ func TestRequestsImplementTheirInterfaces(t *testing.T) {
 	for iface, want := range map[reflect.Type]string{
 		reflect.TypeFor[Validator]():      "APITokenRequest Acl AclEdit AclRollback DrainHow TailQuery",
 		reflect.TypeFor[SecretHolder]():   "UserAdd UserImport UserSet",
-		reflect.TypeFor[AuditSubjecter](): "DeviceRequest SheetRequest SilenceRequest UserImport",
+		reflect.TypeFor[AuditSubjecter](): "DeviceRequest OldRetained SessionSelection SheetRequest SilenceRequest UserImport",
 	} {
 		var got []string
 		for operation := range new(Operations).All() {

@@ -404,8 +404,7 @@ export const { t, tn, tx } = catalogue({
   'The ACL rules let no member read it': 'ACL 规则不允许任何成员读取它',
   'It exceeds the Maximum Packet Size of every member that may read it': '它超过了每个有权读取它的成员的 Maximum Packet Size',
   'The last member left before it was done': '最后一个成员在处理完它之前离开了',
-  'Still rejected: {n}. A topic filter has no members: start a worker that subscribes to it, and retry.':
-    '仍有 {n} 条被拒消息。有主题过滤器没有成员：请先启动一个订阅它的工作进程，然后重试。',
+  'Still rejected: {n}. A topic filter has no members: start a worker that subscribes to it, and retry.': '仍有 {n} 条被拒消息。有主题过滤器没有成员：请先启动一个订阅它的工作进程，然后重试。',
   'Ended, with rejected messages': '已结束，有被拒绝的消息',
   'Search pools': '搜索工作池',
   '{n} pools': '{n} 个工作池',

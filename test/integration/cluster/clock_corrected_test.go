@@ -102,7 +102,7 @@ func TestRunningNodesRenewExpiredCertificates(t *testing.T) {
 			t.Errorf("/readyz of the node that cannot renew is %d", code)
 		}
 		harness.Says(t, body, "certificate is valid from", "its clock shows")
-		for _, n := range []*harness.Node{c.Leader(), serving} {
+		for _, n := range c.Nodes {
 			says := "The certificate of " + serving.ID + " has expired by the clock of " + n.ID
 			status, _ := n.TryCLI("", "status")
 			harness.Says(t, status, says)
