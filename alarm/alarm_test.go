@@ -147,6 +147,8 @@ func TestTroubles(t *testing.T) {
 		{"a queue", [2]problems.Trouble{trouble(problems.QueueFull, 1, 1702)}, "warning messages_dropped: 1702 messages dropped for 1 device (queue full"},
 		{"a share group", [2]problems.Trouble{trouble(problems.ShareFull, 1, 9)}, "warning messages_dropped: 9 messages dropped for 1 share group (backlog"},
 		{"overdue", [2]problems.Trouble{trouble(problems.DelayedLate, 1, 2)}, "warning messages_dropped: 2 messages of 1 device not published (a delayed"},
+		{"set aside", [2]problems.Trouble{trouble(problems.DelayedOverdue, 1, 2)}, ""},
+		{"a tenant's quota", [2]problems.Trouble{trouble(problems.TenantFull, 1, 9)}, "warning messages_dropped: 9 messages dropped for 1 device (tenant's quota"},
 		{"twins", [2]problems.Trouble{trouble(problems.DuplicateID, 1, 3)}, "warning client_id_flaps: 1 client ID repeatedly connected and took over an existing connection, which happens when two devices share a client ID: dev0."},
 		{"who scans ports", [2]problems.Trouble{trouble("protocol", 9, 9)}, "notice clients_refused: 9 devices"},
 		{"what waits and is not lost", [2]problems.Trouble{trouble("message_rate", 9, 900)}, ""},

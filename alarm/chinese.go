@@ -32,8 +32,16 @@ var chinese = map[string]string{
 	"run nodes in two zones besides that of the witness": "请在见证节点所在区域之外的两个区域运行节点",
 	"Publishers on %s keep waiting more than a second for acknowledgements: check the disk, the CPU and the network of %s, and whether a client publishes far more than usual (mqcluster top).": "" +
 		"%s 上的发布者持续等待一秒以上才收到确认：请检查 %s 的磁盘、CPU 和网络，以及是否有客户端的发布量远超平时（mqcluster top）。",
-	"Publishes are refused, because there is no more room for the queue of %s: repair the connector's target or start the group's workers, and retry or clear their rejected messages. To gain time, enlarge the volumes, or raise queue.total_bytes or the tenant's quota.": "" +
-		"%s 的队列已没有空间，消息发布被拒绝：请修复连接器的目标或启动组内成员，并重试或清除被拒绝的消息。如需争取时间，请扩大存储卷，或提高 queue.total_bytes 或租户的配额。",
+	"Publishes are refused, because there is no more room for the queue of %s: repair the connector's target or start the group's workers, and retry or clear their rejected messages. To gain time, enlarge the volumes, or raise queue.total_bytes or the tenant's quota.%s": "" +
+		"%s 的队列已没有空间，消息发布被拒绝：请修复连接器的目标或启动组内成员，并重试或清除被拒绝的消息。如需争取时间，请扩大存储卷，或提高 queue.total_bytes 或租户的配额。%s",
+	" If the jobs of share group %s are not needed, discard them (mqcluster share purge %s).": "" +
+		"如果不再需要共享订阅组 %s 的任务，可将其丢弃（mqcluster share purge %s）。",
+	"The space for queues was running out earlier. The leader is checking whether that is over.": "" +
+		"队列空间此前即将用尽，主节点正在确认该情况是否已经结束。",
+	"The cluster has set aside %s that missed delayed.max_late (mqcluster delayed list).": "" +
+		"%s的逾期时间超过了 delayed.max_late，已被搁置（mqcluster delayed list）。",
+	"Publish them (mqcluster delayed publish FILTER), or cancel them (mqcluster delayed clear FILTER --overdue).": "" +
+		"请发布这些消息（mqcluster delayed publish FILTER），或将其取消（mqcluster delayed clear FILTER --overdue）。",
 	"There were %d elections in 15 minutes, and each delays all messages: check the disks and the CPU of the voters, and for packet loss between them.": "" +
 		"15 分钟内进行了 %d 次选举，每次都会延迟所有消息：请检查投票节点的磁盘和 CPU，以及它们之间是否丢包。",
 	"Only %d of about %d clients are connected, and the others have lost their connections and stay away: check the load balancer, the firewall, DNS and the devices' network (mqcluster doctor --connect ADDRESS).": "" +
@@ -302,8 +310,8 @@ var chinese = map[string]string{
 		"请重试这些消息，或将其丢弃（mqcluster %s refused --clear %s）。",
 	"Make it deliver (mqcluster connector show %s), or remove it with its messages (mqcluster connector remove --force %[1]s).": "" +
 		"请恢复其投递（mqcluster connector show %s），或将其连同消息一起删除（mqcluster connector remove --force %[1]s）。",
-	"Start its workers, or discard its messages (mqcluster session purge %s).": "" +
-		"请启动其工作进程，或丢弃其消息（mqcluster session purge %s）。",
+	"Start its workers, or discard its messages (mqcluster share purge %s).": "" +
+		"请启动其工作进程，或丢弃其消息（mqcluster share purge %s）。",
 	"Speed up its workers, or add more (mqcluster share show %s).": "" +
 		"请加快其工作进程，或增加工作进程（mqcluster share show %s）。",
 	"Speed up its client, or discard its messages (mqcluster session purge %s).": "" +

@@ -6,6 +6,7 @@ var chineseCauses = map[string]string{ //nolint:gosec // translations, not crede
 	"a delayed message has an invalid delay or no topic":               "延迟消息的延迟时间无效或缺少主题",
 	"limit of delayed messages reached":                                "延迟消息已达到上限",
 	"a delayed message was overdue by more than delayed.max_late":      "延迟消息的逾期时间超过了 delayed.max_late",
+	"an overdue delayed message was set aside":                         "逾期的延迟消息已被搁置",
 	"the publisher of a delayed message lost access before it was due": "延迟消息到期前，其发布者已失去权限",
 
 	"workers disconnect while they process a message, which is tried again later": "成员在处理消息时断开连接，该消息稍后会重试",
@@ -73,6 +74,7 @@ var chineseCauses = map[string]string{ //nolint:gosec // translations, not crede
 	"queued messages dropped because they exceeded queue.max_age or expired":       "排队消息超过 queue.max_age 或已过期，已被丢弃",
 	"no room for the queue of a removed user, messages dropped":                    "队列空间不足，已删除用户的排队消息被丢弃",
 	"publish refused, because a connector or share group is full":                  "连接器或共享订阅组的队列已满，消息发布被拒绝",
+	"tenant's quota for queues reached, oldest messages dropped":                   "已达到租户的队列配额，最早的消息被丢弃",
 	"cluster-wide queue limit reached, oldest messages dropped":                    "已达到集群的队列总上限，最早的消息被丢弃",
 	"slow consumer, messages dropped":                                              "订阅端消费过慢，消息被丢弃",
 	"QoS 0 messages dropped when the link to another node broke":                   "与其他节点的链路中断时，QoS 0 消息被丢弃",

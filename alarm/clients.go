@@ -101,6 +101,7 @@ func checkTrouble(add func(level, kind, format string, args ...any), t *problems
 		add(level, "mesh_stranger", "%s", what)
 	case t.Reason == problems.ShareFailed:
 		add(level, shareFailing, "the workers of %s keep disconnecting while they process a message", affected)
+	case t.Reason == problems.DelayedOverdue: // see delayedAlarms
 	case t.Reason == problems.DelayedLate:
 		add(level, messagesDropped, "%s of %s not published (%s)", plural(t.Count, "message", "messages"), affected, what)
 	case t.Kind == problems.KindQueue:

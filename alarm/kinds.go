@@ -112,7 +112,7 @@ var kinds = map[string]kindInfo{
 	devicesOffline:  {title: "Devices offline: {about}", titleZH: "设备离线：{about}"},
 	topicsSilent:    {title: "Topics are silent: {about}", titleZH: "主题无消息：{about}"},
 	clientsRefused:  {title: "Clients are being refused", titleZH: "客户端被拒绝", depends: onAnyNode},
-	messagesDropped: {title: "Messages are dropped or overdue", titleZH: "消息被丢弃或已逾期", depends: onAnyNode},
+	messagesDropped: {title: "Messages are being dropped", titleZH: "消息被丢弃", depends: onAnyNode},
 	clientIDFlaps:   {title: "Duplicate client ID", titleZH: "客户端 ID 重复", depends: onAnyNode},
 	consumerStalled: {title: "A consumer makes no progress", titleZH: "订阅者停止处理消息", depends: onAnyNode},
 	"panic":         {title: "A bug has ended a connection", titleZH: "程序错误导致连接中断", depends: onAnyNode},
@@ -120,7 +120,8 @@ var kinds = map[string]kindInfo{
 	auditLost:       {title: "Audit records are not reaching syslog", titleZH: "审计记录未送达 syslog", depends: onAnyNode},
 	"source_down":   {title: "Authentication backend {about} is down", titleZH: "认证后端 {about} 不可用", depends: onAnyNode},
 
-	queueRefusing: {title: "A full queue refuses publishes", titleZH: "队列已满，消息发布被拒绝"},
+	queueRefusing:  {title: "A full queue refuses publishes", titleZH: "队列已满，消息发布被拒绝"},
+	delayedOverdue: {title: "Delayed messages are overdue", titleZH: "延迟消息已逾期"},
 
 	consumerGone: {title: "A consumer is gone", titleZH: "订阅者已断开"},
 	shareStalled: {title: "Worker pool {about} is stalled", titleZH: "工作池 {about} 停滞"},

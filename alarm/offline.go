@@ -59,6 +59,7 @@ type FleetCount struct {
 	Groups     []StalledGroup  `json:"groups,omitempty"`
 	Gone       *ClientLoss     `json:"gone,omitempty"`
 	Space      []SpaceShortage `json:"space,omitempty"`
+	Delayed    int             `json:"delayed,omitempty"` // the overdue delayed messages, up to maxCountedDelayed
 	// Keep lists offline devices whose records must not expire.
 	Keep []string `json:"-"`
 }
@@ -73,6 +74,7 @@ type State interface {
 	Catalogue() *fsm.Catalogue
 	Device(client string) (d fsm.Device, found bool, err error)
 	EachCert(yield func(*logpb.Cert) bool)
+	EachDelayed(due int64, pos uint64, yield func(*logpb.Delayed) bool) error
 	EachDevice(yield func(fsm.Device) bool) error
 	EachOfflineDevice(before int64, yield func(fsm.Device) bool) error
 	EachWatchedTopic(h *fsm.History, yield func(fsm.WatchedTopic) bool) error
@@ -95,7 +97,8 @@ type State interface {
 func CountFleet(ctx context.Context, store State, clusterTime int64, now time.Time) (*FleetCount, error) {
 	c := &fleetCounter{FleetCount: FleetCount{Complete: true}, DeviceWatch: NewDeviceWatch(store, now)}
 	c.clusterTime = clusterTime
-	err := cmp.Or(c.countDevices(ctx), c.countTopics(ctx), c.countCerts(ctx), c.countFullQueues(), c.countGoneConsumers(ctx), c.findStalledGroups(), c.Err, ctx.Err())
+	err := cmp.Or(c.countDevices(ctx), c.countTopics(ctx), c.countCerts(ctx), c.countFullQueues(), c.countGoneConsumers(ctx), c.findStalledGroups(),
+		c.countOverdueDelayed(), c.Err, ctx.Err())
 	isEmpty := func(o Overdue) bool { return o.Count == 0 }
 	c.Roles, c.Histories = slices.DeleteFunc(c.Roles, isEmpty), slices.DeleteFunc(c.Histories, isEmpty)
 	return &c.FleetCount, err
@@ -162,16 +165,16 @@ func (c *fleetCounter) countTopics(ctx context.Context) error {
 // fleetAlarms returns the alarms of the leader's count. While it does not report one, they are those that are recorded.
 func fleetAlarms(f Inputs, now time.Time) (all []api.Alarm) {
 	if f.Fleet == nil {
-		otherKinds := []string{clientCertificates, queueNearLimit, shareStalled, clientsGone, consumerGone}
+		otherKinds := []string{clientCertificates, queueNearLimit, shareStalled, clientsGone, consumerGone, delayedOverdue}
 		for _, rec := range f.Records {
 			if rec.Ended == 0 && (isFleetKind(rec.Kind) || slices.Contains(otherKinds, rec.Kind) || isSpaceAlarm(rec.Kind, rec.About)) {
-				all = append(all, FromRecord(rec))
+				all = append(all, unconfirmedAlarm(rec))
 			}
 		}
 		return all
 	}
 	all = slices.Concat(clientLossAlarms(f.Fleet.Gone), clientCertAlarms(f, now), fullQueueAlarms(f, f.Fleet.FullQueues),
-		goneConsumerAlarms(f, f.Fleet.Consumers), stalledGroupAlarms(f, now), spaceAlarms(f))
+		goneConsumerAlarms(f, f.Fleet.Consumers), stalledGroupAlarms(f, now), spaceAlarms(f), delayedAlarms(f.Fleet.Delayed))
 	for _, o := range f.Fleet.Roles {
 		all = append(all, offlineAlarm(&o, f.Policy))
 	}

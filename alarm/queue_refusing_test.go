@@ -21,6 +21,9 @@ func TestRefusingQueuesAreNamed(t *testing.T) {
 				t.Errorf("%q does not name %s", text, name)
 			}
 		}
+		if full != nil && !strings.HasSuffix(text, "(mqcluster share purge '$acme:g').") {
+			t.Errorf("%q does not say how to purge the group", text)
+		}
 		if got != want {
 			t.Errorf("%v: the level is %q, want %q", full, got, want)
 		}

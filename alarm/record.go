@@ -80,7 +80,7 @@ func WithClearing(current []api.Alarm, records fsm.Alarms, options *logpb.AlarmO
 	all, present := slices.Clone(current), indexByKey(current)
 	for _, rec := range records {
 		if rec.Ended == 0 && present[rec.Key] == nil {
-			a := FromRecord(rec)
+			a := unconfirmedAlarm(rec)
 			a.Clearing, a.Silenced = true, isSilenced(&a, options, now)
 			all = append(all, a)
 		}

@@ -1,7 +1,6 @@
 package alarm
 
 import (
-	"math"
 	"slices"
 	"time"
 
@@ -12,10 +11,11 @@ import (
 // The space for queues is short if 80% of it is used, or if it has grown in each of three consecutive periods fast enough
 // to be full within spaceHorizon. A burst or a restart touches at most two short periods. The long ones catch devices that
 // report in batches. It is no longer short below 75%, once it would last for twice spaceHorizon at the growth of the last
-// period of each length.
+// period of each length. Once half is used, three urgent periods are enough if it would be full before three short ones end.
 const (
 	spaceHorizon            = 24 * time.Hour
 	shortPeriod, longPeriod = 5 * time.Minute, time.Hour
+	urgentPeriod            = time.Minute
 	spaceSampleInterval     = time.Minute
 	// maxRememberedQueues is how many queues of a sample are kept, to find the one that grows.
 	maxRememberedQueues = 32
@@ -65,11 +65,12 @@ type SpaceState interface {
 }
 
 // SpaceWatch follows on the leader how fast the queues use up their space. The zero value is ready. It reads only counters,
-// and measures queues once a minute while some space is short or nearly so.
+// and measures queues once a minute while some space is nearly short. While one is short, every Poll measures them, because
+// the alarm names a queue beside the command that deletes it.
 type SpaceWatch struct {
 	sampledAt time.Time
 	histories map[QueueSpace]spaceHistory
-	largest   map[bool][]fsm.LargeQueue // since the last sample, by QueueSpace.InMessages
+	largest   map[bool][]fsm.LargeQueue // of the current Poll, by QueueSpace.InMessages
 }
 
 // Poll returns the spaces that are short. It may block on the disk.
@@ -80,18 +81,22 @@ func (w *SpaceWatch) Poll(store SpaceState, now time.Time) (all []SpaceShortage,
 	isDue := now.Sub(w.sampledAt) >= spaceSampleInterval
 	if isDue {
 		w.sampledAt = now
-		clear(w.largest)
 	}
+	clear(w.largest)
 	histories, active := map[QueueSpace]spaceHistory{}, store.Alarms().Active()
 	for _, s := range queueSpaces(store) {
 		h := w.histories[s.Space]
 		if isDue && !s.Undecided {
 			h = append(h[h.indexAt(now.Add(-3*longPeriod)):], spaceSample{at: now, used: s.Used})
 		}
+		if len(h) > 0 && !s.Undecided {
+			last := &h[len(h)-1]
+			last.used, last.peak = min(last.used, s.Used), max(last.peak, s.Used)
+		}
 		histories[s.Space] = h
 		isActive := active[recordKey(new(s.Space.alarm(api.AlarmWarning, phrase{})))] != nil
 		isShort, isNear := s.judge(h, isActive)
-		if isNear && err == nil {
+		if isNear && (isShort || isDue) && err == nil {
 			var queues []fsm.LargeQueue
 			queues, err = w.queuesIn(s.Space, store)
 			if len(h) > 0 {
@@ -131,10 +136,16 @@ func (s *SpaceShortage) judge(h spaceHistory, isActive bool) (isShort, isNear bo
 	if s.Undecided {
 		return isActive, false
 	}
-	for _, period := range []time.Duration{shortPeriod, longPeriod} {
+	for _, period := range []time.Duration{urgentPeriod, shortPeriod, longPeriod} {
+		if h.hasFallen(period, s.Used) || period == urgentPeriod && s.Used < s.Limit/2 {
+			continue
+		}
 		rates := []float64{h.growth(period, 0), h.growth(period, 1), h.growth(period, 2)}
-		s.Growth = max(s.Growth, rates[0])
-		if slices.Sort(rates); h.span() >= 3*period && s.isFullWithin(spaceHorizon, rates[0]) {
+		horizon := 3 * shortPeriod
+		if period != urgentPeriod {
+			horizon, s.Growth = spaceHorizon, max(s.Growth, rates[0])
+		}
+		if slices.Sort(rates); h.span() >= 3*period && s.isFullWithin(horizon, rates[0]) {
 			s.Growth = rates[1] // One period may have had a burst, or the beginning of the growth.
 			return true, true
 		}
@@ -157,10 +168,11 @@ func (w *SpaceWatch) queuesIn(space QueueSpace, store SpaceState) (queues []fsm.
 	return queues, err
 }
 
+// spaceSample has the lowest and the highest use from its time until that of the next one.
 type spaceSample struct {
-	at     time.Time
-	used   uint64
-	queues []fsm.LargeQueue // nil unless they were measured
+	at         time.Time
+	used, peak uint64
+	queues     []fsm.LargeQueue // nil unless they were measured
 }
 
 // spaceHistory has the samples of three long periods, the oldest first.
@@ -192,20 +204,32 @@ func (h spaceHistory) growth(period time.Duration, ago int) float64 {
 	return (float64(to.used) - float64(from.used)) / max(to.at.Sub(from.at).Seconds(), 1)
 }
 
-// findCulprit returns the queue that has grown the most since the first measurement of the last long period, or else the largest.
+// recent returns the samples of the last period.
+func (h spaceHistory) recent(period time.Duration) spaceHistory {
+	if len(h) == 0 {
+		return nil
+	}
+	return h[h.indexAt(h[len(h)-1].at.Add(-period)):]
+}
+
+// hasFallen reports whether used is more than a tenth below the peak of the last period. What grew in it is then no forecast.
+func (h spaceHistory) hasFallen(period time.Duration, used uint64) bool {
+	return slices.ContainsFunc(h.recent(period), func(s spaceSample) bool { return used < s.peak-s.peak/10 })
+}
+
+// findCulprit returns the queue that is furthest above its lowest size in the last long period, or else the largest.
 func (h spaceHistory) findCulprit(queues []fsm.LargeQueue, byGrowth bool) (culprit *fsm.LargeQueue) {
-	before := map[fsm.QueueID]uint64{}
-	if byGrowth && len(h) > 0 {
-		recent := h[h.indexAt(h[len(h)-1].at.Add(-longPeriod)):]
-		if i := slices.IndexFunc(recent, func(s spaceSample) bool { return s.queues != nil }); i >= 0 {
-			for _, q := range recent[i].queues {
-				before[q.ID] = q.Held.Size
+	var most uint64
+	for i, q := range queues {
+		var grown uint64
+		for _, s := range h.recent(longPeriod) {
+			if j := slices.IndexFunc(s.queues, func(o fsm.LargeQueue) bool { return o.ID == q.ID }); j >= 0 {
+				grown = max(grown, q.Held.Size-min(s.queues[j].Held.Size, q.Held.Size))
+			} else if s.queues != nil {
+				grown = q.Held.Size
 			}
 		}
-	}
-	most := math.Inf(-1)
-	for i, q := range queues {
-		if grown := float64(q.Held.Size) - float64(before[q.ID]); grown > most {
+		if i == 0 || byGrowth && grown > most {
 			culprit, most = &queues[i], grown
 		}
 	}

@@ -97,12 +97,13 @@ func TestSpaceRule(t *testing.T) {
 		"a steady backlog":             {70, []spacePhase{to(70, day)}, nil, ""},
 		"a new leader finds a backlog": {70, []spacePhase{to(70, hour), {70, hour, true}}, nil, ""},
 
-		"a backend is gone": {0, []spacePhase{to(0, hour), to(50, 5*hour)}, []time.Duration{hour + 15*minute}, "will fill it in about 10 hours"},
-		"it comes back":     {0, []spacePhase{to(20, 2*hour), to(0, 10*minute), to(0, hour)}, []time.Duration{17 * minute, 2*hour + 7*minute}, ""},
-		"a slow leak":       {60, []spacePhase{to(81, 21*day/10)}, []time.Duration{2*day + minute}, "take 80% of queue.total_bytes (9.8GiB), and will fill it in about"},
-		"hourly batches":    {0, batches, []time.Duration{3*hour + 2*minute}, "in about 16 hours"},
-		"a flood":           {0, []spacePhase{to(0, hour), to(90, 9*minute)}, []time.Duration{hour + 9*minute}, "in about 119 seconds"},
-		"nearly full":       {85, []spacePhase{to(85, hour)}, []time.Duration{minute}, "take 85% of queue.total_bytes (9.8GiB). When"},
+		"a backend is gone":    {0, []spacePhase{to(0, hour), to(50, 5*hour)}, []time.Duration{hour + 15*minute}, "will fill it in about 10 hours"},
+		"it comes back":        {0, []spacePhase{to(20, 2*hour), to(0, 10*minute), to(0, hour)}, []time.Duration{17 * minute, 2*hour + 2*minute}, ""},
+		"a slow leak":          {60, []spacePhase{to(81, 21*day/10)}, []time.Duration{2*day + minute}, "take 80% of queue.total_bytes (9.8GiB), and will fill it in about"},
+		"hourly batches":       {0, batches, []time.Duration{3*hour + 2*minute}, "in about 16 hours"},
+		"a flood":              {0, []spacePhase{to(0, hour), to(90, 9*minute)}, []time.Duration{hour + 6*minute}, "take 50% of queue.total_bytes (9.8GiB), and will fill it in about 5 minutes"},
+		"a burst on a backlog": {60, []spacePhase{to(60, hour), to(75, minute), to(75, hour)}, nil, ""},
+		"nearly full":          {85, []spacePhase{to(85, hour)}, []time.Duration{minute}, "take 85% of queue.total_bytes (9.8GiB). When"},
 
 		"it wavers around 80%":   {81, slices.Repeat([]spacePhase{to(81, minute), to(77, minute)}, 60), []time.Duration{minute}, ""},
 		"its growth wavers":      {0, []spacePhase{to(5, hour), to(5, 10*minute), to(8, hour), to(13, hour)}, []time.Duration{17 * minute}, ""},
@@ -215,7 +216,7 @@ func TestSpaceAlarmGivesTheCommand(t *testing.T) {
 	}{
 		"a session":     {func(w *world) { w.leave("erp", "", topic) }, "session erp, offline since 2000-01-01T00:00:00Z.", "session end erp"},
 		"an odd name":   {func(w *world) { w.leave("-it's $HOME", "", topic) }, `session "-it's $HOME"`, `session end -- '-it'\''s $HOME'`},
-		"a group":       {func(w *world) { w.leave("w1", "", "$share/pool/"+topic) }, "share group pool.", "session purge w1"},
+		"a group":       {func(w *world) { w.leave("w1", "", "$share/pool/"+topic) }, "share group pool.", "share purge pool"},
 		"one backlog":   {func(w *world) { crowd(w, func(string) string { return topic }) }, ofCrowd, endCrowd},
 		"many backlogs": {func(w *world) { crowd(w, func(client string) string { return client }) }, ofCrowd, endCrowd},
 		"a connector": {func(w *world) {
@@ -256,9 +257,65 @@ func TestSpaceAlarmGivesTheCommand(t *testing.T) {
 					w.facts.Fleet, w.facts.Records = count, w.store.Alarms()
 					w.run(time.Minute)
 					w.wantPublished()
+					o, _ := w.overview("a")
+					wantNoCommand(t, o.Alarms, len(want))
 				}
+				wantNoCommand(t, WithClearing(nil, w.store.Alarms(), nil, time.Now()), len(want))
 			})
 		})
+	}
+}
+
+// wantNoCommand checks that alarms which nobody has confirmed repeat nothing from their records.
+func wantNoCommand(t *testing.T, all []api.Alarm, count int) {
+	t.Helper()
+	if len(all) != count {
+		t.Errorf("got %d alarms, want %d", len(all), count)
+	}
+	for _, a := range all {
+		if strings.Contains(a.Text+a.TextZH, "mqcluster") || a.Level != api.AlarmWarning || len(a.Devices) > 0 || !hasChinese(a.TextZH) {
+			t.Errorf("got %+v", a)
+		}
+	}
+}
+
+func TestSpaceAlarmFollowsTheQueuesAtOnce(t *testing.T) {
+	var w SpaceWatch
+	p, now := new(plannedSpace), time.Unix(1e9, 0)
+	poll := func(name string, size float64) (text string) {
+		p.percent, now = size, now.Add(PollInterval)
+		p.queues = []fsm.LargeQueue{{ID: fsm.QueueID{Connector: name}, Held: fsm.SessionSet{Size: uint64(size * onePercent)}}}
+		short, err := w.Poll(p, now)
+		require.NoError(t, err)
+		for _, a := range spaceAlarms(Inputs{Fleet: &FleetCount{Space: short}}) {
+			text, p.records = a.Level+" "+a.Text, fsm.Alarms{toRecord(&a, now)}
+		}
+		return text
+	}
+	for i := range 99 { // This ends between two samples.
+		poll("hook", float64(i))
+	}
+	if got := poll("db", 99); !strings.Contains(got, "connector db") || !strings.Contains(got, "will fill") {
+		t.Errorf("when another queue has the messages: %s", got)
+	}
+	for range time.Hour / PollInterval {
+		if got := poll("db", 82); !strings.HasPrefix(got, "warning Queued messages take 82%") || strings.Contains(got, "will fill") {
+			t.Fatalf("after the use has fallen: %s", got)
+		}
+	}
+	if got := poll("db", 6); got != "" {
+		t.Errorf("after the delivery: %s", got)
+	}
+}
+
+func TestCulpritHasGrownFromItsLowestSize(t *testing.T) {
+	queues := func(pool, session uint64) []fsm.LargeQueue {
+		return []fsm.LargeQueue{{ID: fsm.QueueID{Group: "pool"}, Held: fsm.SessionSet{Size: pool}}, {ID: fsm.QueueID{Session: "s"}, Held: fsm.SessionSet{Size: session}}}
+	}
+	at := time.Unix(1e9, 0)
+	h := spaceHistory{{at: at, queues: queues(2000, 1)}, {at: at.Add(time.Minute), queues: queues(100, 30)}}
+	if got := h.findCulprit(queues(1200, 63), true); got.ID.Group != "pool" {
+		t.Errorf("got %+v", got)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/moment"
 	"github.com/mqcluster/mqcluster/internal/units"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
@@ -71,10 +72,21 @@ func spaceAlarms(f Inputs) (all []api.Alarm) {
 		if !s.Undecided {
 			all = append(all, s.alarm(f.Policy))
 		} else if rec := f.Records.Active()[recordKey(new(s.Space.alarm(api.AlarmWarning, phrase{})))]; rec != nil {
-			all = append(all, FromRecord(rec))
+			all = append(all, unconfirmedAlarm(rec))
 		}
 	}
 	return all
+}
+
+// unconfirmedAlarm returns a recorded alarm whose condition is not seen now. One about space loses its recorded text: the queue
+// that it names may be healthy by now, and the command would delete it.
+func unconfirmedAlarm(rec *logpb.Alarm) api.Alarm {
+	a := FromRecord(rec)
+	if isSpaceAlarm(rec.Kind, rec.About) {
+		text := say("The space for queues was running out earlier. The leader is checking whether that is over.")
+		a.Level, a.Text, a.TextZH, a.Count, a.Devices = api.AlarmWarning, text.en, text.zh, 0, nil
+	}
+	return a
 }
 
 func (s *SpaceShortage) alarm(policy *auth.Policy) api.Alarm {
@@ -118,7 +130,7 @@ func describeQueue(q *fsm.LargeQueue, policy *auth.Policy) (owner, remedy phrase
 	case id.Group != "" && id.Refused:
 		return say("the refused messages of share group %s", named(id.Group)), say("Retry them, or discard them (mqcluster %s refused --clear %s).", "share", group)
 	case id.Group != "" && q.Held.Client != "":
-		return say("share group %s", named(id.Group)), say("Start its workers, or discard its messages (mqcluster session purge %s).", clientArguments(q.Held.Client))
+		return say("share group %s", named(id.Group)), say("Start its workers, or discard its messages (mqcluster share purge %s).", group)
 	case id.Group != "":
 		return say("share group %s", named(id.Group)), say("Speed up its workers, or add more (mqcluster share show %s).", group)
 	}

@@ -128,7 +128,7 @@ func (q *queueLimiter) countDelayedDrop(reason string, m *session.Message) {
 // noteOverdue notes that a delayed message was set aside.
 func (q *queueLimiter) noteOverdue(m *session.Message) {
 	q.noteDrop(problems.Report{
-		Reason: problems.DelayedLate, Client: m.Publisher, Detail: []any{"topic", m.Topic}, Line: "an overdue delayed message was set aside",
+		Reason: problems.DelayedOverdue, Client: m.Publisher, Detail: []any{"topic", m.Topic}, Line: "an overdue delayed message was set aside",
 	})
 }
 
@@ -240,9 +240,6 @@ func (q *queueLimiter) recordTrim(t *logpb.Trim) {
 	} else {
 		limit = []any{"limit", "queue." + trimSettings[t.Reason]}
 	}
-	if t.Reason == fsm.TrimTotalMessages || t.Reason == fsm.TrimTotalBytes {
-		q.n.problems.Record(problems.Report{Reason: problems.QueuesFull, Count: int(t.Dropped), Detail: limit, Line: line})
-	}
 	if t.Reason == fsm.TrimAge && q.n.store.Limits().MaxAge > 0 {
 		q.n.problems.Record(problems.Report{
 			Reason: problems.QueueAged, Count: int(t.Dropped), Detail: limit, Line: "dropping queued messages that are too old",
@@ -250,7 +247,7 @@ func (q *queueLimiter) recordTrim(t *logpb.Trim) {
 	}
 	for _, s := range t.Sessions {
 		dropped := int(q.trimmer.Dropped(s.Client))
-		reason, key, name := problems.QueueFull, "client", s.Client
+		reason, key, name := trimProblem(t.Reason), "client", s.Client
 		if filter := q.n.store.ShareFilterOf(s.Client); filter != "" {
 			reason, key, name = problems.ShareFull, "group", filter
 		} else if q.trimmer.IsAbandoned(s.Client) {
@@ -261,6 +258,17 @@ func (q *queueLimiter) recordTrim(t *logpb.Trim) {
 			More: []any{key, name, "messages", dropped}, Line: line,
 		})
 	}
+}
+
+// trimProblem returns the problem of a session that a trim has shortened. Each limit has its own remedy.
+func trimProblem(reason uint32) string {
+	switch reason {
+	case fsm.TrimTotalMessages, fsm.TrimTotalBytes:
+		return problems.QueuesFull
+	case fsm.TrimTenantBytes:
+		return problems.TenantFull
+	}
+	return problems.QueueFull
 }
 
 // trimSettings maps the reason for a trim to the name of its cluster setting, without the prefix "queue.".

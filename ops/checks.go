@@ -58,7 +58,7 @@ func (op *Operator) advice(ctx context.Context) (all []api.Advice) {
 	if len(op.backups.Jobs()) == 0 {
 		add("backup", "no backup schedule is configured", "set backup.directory and backup.recipient to create one")
 	}
-	if value, _ := op.Store.Setting(fsm.SettingBackupCAKey); value != "on" {
+	if !includesCAKey(op.Store.Settings()) {
 		add("backup", "scheduled backups do not include the CA key: a restore would lock out devices and lose connector secrets",
 			"run mqcluster setting set backup.ca_key on; anyone who can decrypt a backup can then issue certificates")
 	}
@@ -81,6 +81,11 @@ func (op *Operator) advice(ctx context.Context) (all []api.Advice) {
 			"correct alarms.offline_roles or alarms.offline_thresholds with mqcluster setting set")
 	}
 	return append(all, adviseOnLeftovers(op.Store)...)
+}
+
+// includesCAKey reports whether backup.ca_key is on, explicitly or by the default that init and restore record.
+func includesCAKey(settings map[string]string) bool {
+	return cmp.Or(settings[fsm.SettingBackupCAKey], settings[fsm.SettingBackupCAKey+fsm.DefaultSuffix]) == "on"
 }
 
 // unusedWatchedRoles returns the watched roles that no user has, and that no device has had through a JWT.

@@ -52,3 +52,14 @@ func TestAdviceOnLeftovers(t *testing.T) {
 		}
 	}
 }
+
+func TestAdviceOnTheCAKeyFollowsTheDefaultOfTheCluster(t *testing.T) {
+	const key, preset = fsm.SettingBackupCAKey, fsm.SettingBackupCAKey + fsm.DefaultSuffix
+	got := []bool{
+		includesCAKey(nil), includesCAKey(map[string]string{key: "on"}),
+		includesCAKey(map[string]string{preset: "on"}), includesCAKey(map[string]string{preset: "on", key: "off"}),
+	}
+	if want := []bool{false, true, true, false}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}

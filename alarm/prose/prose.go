@@ -83,6 +83,14 @@ func List(namesEN, namesZH []string, more int) (en, zh string) {
 	return fmt.Sprintf("%s and %d more", en, more), zh + "等"
 }
 
+// Count returns a number with its English noun, whose plural ends in s.
+func Count[N int | int64 | uint64](n N, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return fmt.Sprintf("%d %s", n, noun)
+}
+
 // Duration returns d in its largest unit and the next, such as "1 hour 5 minutes".
 func Duration(d time.Duration) (en, zh string) {
 	units := []struct {

@@ -70,3 +70,11 @@ func TestArgument(t *testing.T) {
 		}
 	}
 }
+
+func TestCount(t *testing.T) {
+	for n, want := range []string{"0 topics", "1 topic", "2 topics"} {
+		if got := Count(n, "topic"); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

@@ -718,7 +718,7 @@ groups:
               * on (job, namespace, cluster, instance) group_left (mqcluster) mqcluster:member
             or on (job, namespace, cluster, instance) mqcluster_cluster_alarms
           ) > 0
-          and on (alarm) mqcluster_cluster_alarms{alarm=~"split_brain|other_cluster|secrets_differ|apply_differs|members_file|listener_closed|listener_crl|ca_certificate|messages_dropped|connector_partial|topics_silent|history_short|audit_short|tenant_quota|tenant_flood|lagging|link_broken|version_too_old|no_service|clients_gone|acks_slow|consumer_stalled|consumer_gone|share_stalled|queue_near_limit|queue_refusing|endpoint_no_holder|endpoint_conflict|endpoint_no_standby|zone_critical|ca_key_missing"}
+          and on (alarm) mqcluster_cluster_alarms{alarm=~"split_brain|other_cluster|secrets_differ|apply_differs|members_file|listener_closed|listener_crl|ca_certificate|messages_dropped|connector_partial|topics_silent|history_short|audit_short|tenant_quota|tenant_flood|lagging|link_broken|version_too_old|no_service|clients_gone|acks_slow|consumer_stalled|consumer_gone|share_stalled|queue_near_limit|queue_refusing|delayed_overdue|endpoint_no_holder|endpoint_conflict|endpoint_no_standby|zone_critical|ca_key_missing"}
         for: 2m
         labels:
           severity: warning

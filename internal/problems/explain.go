@@ -60,10 +60,12 @@ const (
 	QueueAged      = "queue_aged"      // queued messages were deleted for their age while queue.max_age was set
 	QueueAbandoned = "queue_abandoned" // the queues were full, and a session that nobody can resume has lost its messages
 
-	DelayedLate   = "delayed_late"   // a delayed message was overdue
-	DelayedDenied = "delayed_denied" // its publisher had lost access
+	DelayedLate    = "delayed_late"    // an overdue delayed message was dropped
+	DelayedOverdue = "delayed_overdue" // one was set aside
+	DelayedDenied  = "delayed_denied"  // its publisher had lost access
 
 	QueuesFull    = "queues_full"    // the limit for all sessions' queues is reached
+	TenantFull    = "tenant_full"    // the quota for a tenant's queues is reached
 	BufferFull    = "buffer_full"    // a connection's memory buffer is full
 	BacklogFull   = "backlog_full"   // the limit for all connections' buffers is reached
 	ForwardBroken = "forward_broken" // the link to another node broke
@@ -246,8 +248,9 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 	case "delayed_limit":
 		return KindLimit, "limit of delayed messages reached", "raise delayed.max_messages or delayed.max_bytes, or cancel some delayed messages"
 	case DelayedLate:
-		return KindQueue, "a delayed message was overdue by more than delayed.max_late",
-			"unless it has expired, it waits in mqcluster delayed list: run mqcluster delayed publish FILTER or mqcluster delayed clear FILTER --overdue"
+		return KindQueue, "a delayed message was overdue by more than delayed.max_late", "publish it again if it is still wanted; raise delayed.max_late to outlast longer outages"
+	case DelayedOverdue:
+		return KindQueue, "an overdue delayed message was set aside", "run mqcluster delayed publish FILTER or mqcluster delayed clear FILTER --overdue"
 	case DelayedDenied:
 		return KindQueue, "the publisher of a delayed message lost access before it was due", "if that was not intended, restore its access and publish the message again"
 	case "history_unreadable":
@@ -282,6 +285,9 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 			"inspect it with mqcluster share refused GROUP, and then use --retry or --clear"
 	case QueuesFull:
 		return KindQueue, "cluster-wide queue limit reached, oldest messages dropped", "end unused sessions with mqcluster session end, enlarge the volumes, or raise queue.total_messages and queue.total_bytes if they are set"
+	case TenantFull:
+		return KindQueue, "tenant's quota for queues reached, oldest messages dropped",
+			"find out why the client is offline or slow, end the tenant's unused sessions, or raise the quota with mqcluster tenant set NAME --queue-bytes SIZE"
 	case QueueAged:
 		return KindQueue, "queued messages dropped because they exceeded queue.max_age or expired", "if subscribers need older messages, raise queue.max_age with mqcluster setting set"
 	case QueueAbandoned:

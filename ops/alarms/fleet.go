@@ -31,15 +31,25 @@ const (
 	maxCountPause    = 2 * time.Minute
 )
 
-// countFleet updates the leader's cached count if it is due. An error keeps the previous count.
+// countFleet updates the leader's cached count if it is due, and the space for queues always. An error keeps the previous count.
 func (s *Service) countFleet(ctx context.Context) {
-	w, limits, options, began := &s.fleet, s.Store.Limits(), s.Store.AlarmOptions(), time.Now()
+	w, limits, options := &s.fleet, s.Store.Limits(), s.Store.AlarmOptions()
 	now, err := s.Clock()
 	if err != nil { // This node is not the leader.
 		w.count.Store(nil)
 		w.nextCountAt, w.clients, w.gone, w.space = time.Time{}, alarm.ClientWatch{}, nil, alarm.SpaceWatch{}
 		return
 	}
+	space, err := w.space.Poll(s.Store, time.Now())
+	if err != nil && ctx.Err() == nil {
+		s.Logger.Warn("failed to measure the queues for alarms", "err", err)
+	}
+	if last := w.count.Load(); last != nil {
+		count := *last
+		count.Space = space
+		w.count.Store(&count)
+	}
+	began := time.Now()
 	if limits == w.limits && options == w.options && began.Before(w.nextCountAt) {
 		return
 	}
@@ -47,16 +57,13 @@ func (s *Service) countFleet(ctx context.Context) {
 	online, offline := s.Store.DeviceCounts()
 	pause := max(countPauseFactor*time.Since(began), time.Duration(online+offline)*pausePerDevice)
 	w.limits, w.options, w.nextCountAt = limits, options, began.Add(min(pause, maxCountPause))
-	if err == nil {
-		count.Space, err = w.space.Poll(s.Store, began)
-	}
 	if err != nil {
 		if ctx.Err() == nil {
 			s.Logger.Warn("failed to check the devices, topics and queues for alarms", "err", err)
 		}
 		return
 	}
-	count.Gone = w.gone
+	count.Gone, count.Space = w.gone, space
 	w.count.Store(count)
 	if len(count.Keep) > 0 {
 		keep := &logpb.Item{Kind: &logpb.Item_DeviceKeep{DeviceKeep: &logpb.DeviceKeep{Clients: count.Keep}}}

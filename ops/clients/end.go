@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/mqcluster/mqcluster/alarm/prose"
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -56,7 +57,7 @@ func (s *Service) EndSessions(ctx context.Context, q api.SessionSelection) (out 
 		return out, cmp.Or(ctx.Err(), s.checkUserExists(ctx, q.User, kept))
 	}
 	defer func() {
-		cmp.Or(api.AskedFrom(ctx), new(api.Asked)).Detail += fmt.Sprintf(": %d sessions, %d queued messages", out.Ended, out.Messages)
+		cmp.Or(api.AskedFrom(ctx), new(api.Asked)).Detail += fmt.Sprintf(": %s, %s", prose.Count(out.Ended, "session"), prose.Count(out.Messages, "queued message"))
 	}()
 	if q.DryRun {
 		return out, s.countBatches(ctx, batches, &out)

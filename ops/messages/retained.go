@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/mqcluster/mqcluster/alarm/prose"
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm"
@@ -76,7 +77,7 @@ func (s *Service) ClearRetained(ctx context.Context, filter string) (out api.Ret
 	if err != nil {
 		return out, err
 	}
-	cmp.Or(api.AskedFrom(ctx), new(api.Asked)).Detail = fmt.Sprintf("%d topics", len(clearing))
+	cmp.Or(api.AskedFrom(ctx), new(api.Asked)).Detail = prose.Count(len(clearing), "topic")
 	if len(clearing) == 0 {
 		return out, nil
 	}
@@ -133,7 +134,7 @@ func (s *Service) ClearOldRetained(ctx context.Context, q api.OldRetained) (out 
 	if err = cmp.Or(failed, err); err == nil && len(batch) > 0 {
 		err = flush()
 	}
-	cmp.Or(api.AskedFrom(ctx), new(api.Asked)).Detail += fmt.Sprintf(": %d topics", out.Cleared)
+	cmp.Or(api.AskedFrom(ctx), new(api.Asked)).Detail += ": " + prose.Count(out.Cleared, "topic")
 	switch {
 	case out.Cleared == 0:
 	case err != nil:

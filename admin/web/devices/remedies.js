@@ -163,10 +163,11 @@ export const remedies = {
   },
   delayed_invalid: { pages: ['device'], cause: '延迟消息的延迟时间无效或缺少主题', zh: '发布到 $delayed/秒数/主题，秒数为 1 到 4294967' },
   delayed_limit: { pages: ['delayedLimits'], cause: '延迟消息已达到上限', zh: '调高 delayed.max_messages 或 delayed.max_bytes，或取消部分延迟消息' },
-  delayed_late: {
-    pages: ['delayedLimits'], cause: '延迟消息的逾期时间超过了 delayed.max_late',
-    en: 'unless it has expired, it is kept: publish or cancel it with the command line or the API',
-    zh: '未过期的消息仍被保留：请通过命令行或 API 发布或取消它',
+  delayed_late: { pages: ['delayedLimits'], cause: '延迟消息的逾期时间超过了 delayed.max_late', zh: '如仍需要，请重新发布；调高 delayed.max_late 可容忍更长的停机' },
+  delayed_overdue: {
+    pages: ['delayedLimits'], cause: '逾期的延迟消息已被搁置',
+    en: 'publish or cancel it with the command line or the API',
+    zh: '请通过命令行或 API 发布或取消它',
   },
   delayed_denied: { pages: ['device'], cause: '延迟消息到期前，其发布者已失去权限', zh: '如非有意，请恢复其权限并重新发布该消息' },
   history_unreadable: {
@@ -214,6 +215,11 @@ export const remedies = {
     pages: ['queues', 'totalLimits'], cause: '已达到集群的队列总上限，最早的消息被丢弃',
     en: 'end the sessions that are no longer used, enlarge the volumes, or raise queue.total_messages and queue.total_bytes if they are set',
     zh: '结束不再使用的会话、扩大存储卷，或提高已设置的 queue.total_messages 和 queue.total_bytes',
+  },
+  tenant_full: {
+    pages: ['queue', 'tenants'], cause: '已达到租户的队列配额，最早的消息被丢弃',
+    en: 'find out why the client is offline or slow, end the sessions that are no longer used, or raise the quota on the Tenants page',
+    zh: '查明客户端离线或缓慢的原因、结束不再使用的会话，或在租户页面上提高配额',
   },
   queue_aged: {
     pages: ['queues'], cause: '排队消息超过 queue.max_age 或已过期，已被丢弃',

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mqcluster/mqcluster/alarm/prose"
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 )
@@ -159,7 +160,7 @@ message expires. A message that is replaced while the command runs is kept.`,
 			})
 			what := "no retained message matches: nothing to do"
 			if found.Count > 0 {
-				what = fmt.Sprintf("would clear %d topics", found.Count)
+				what = "would clear " + prose.Count(found.Count, "topic")
 			}
 			if len(found.Examples) > 0 {
 				what += ", such as " + cli.Printable(found.Examples[0])
@@ -191,5 +192,5 @@ func clearRetained(ctx context.Context, r *cli.Remote, c *api.Client, q api.Reta
 		cleared, err = c.ClearOldRetained(ctx, api.OldRetained(q))
 	}
 	stop()
-	return r.ShowChangeAs(cleared, cleared.Change, err, fmt.Sprintf("%d topics cleared", cleared.Cleared))
+	return r.ShowChangeAs(cleared, cleared.Change, err, prose.Count(cleared.Cleared, "topic")+" cleared")
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mqcluster/mqcluster/alarm/prose"
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/internal/fault"
@@ -102,12 +103,12 @@ func extendAge(age string, elapsed time.Duration) string {
 }
 
 func describeEnded(verb string, e api.SessionsEnded) string {
-	text := fmt.Sprintf("%s %d sessions with %d queued messages", verb, e.Ended, e.Messages)
+	text := fmt.Sprintf("%s %s with %s", verb, prose.Count(e.Ended, "session"), prose.Count(e.Messages, "queued message"))
 	if e.Ended == 0 {
 		text = "no offline session matches: nothing to do"
 	}
 	if e.Kept > 0 {
-		text += fmt.Sprintf(" (%d others are connected, or have not been away for long enough)", e.Kept)
+		text += fmt.Sprintf(" (keeping %s: connected, or not away for long enough)", prose.Count(e.Kept, "other"))
 	}
 	return text
 }

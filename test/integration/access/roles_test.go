@@ -33,7 +33,7 @@ func TestPublishNamesItsSender(t *testing.T) {
 retained/set|cmd/b|QoS 1, 2 bytes, token ID X|true
 retained/clear|cmd/b|QoS 1, 0 bytes, token ID X|true
 retained/set|cmd/c|QoS 1, 1 bytes|true
-retained/clear|cmd/#|1 topics|true
+retained/clear|cmd/#|1 topic|true
 `, "X", strings.Split(night, ".")[1])
 		if got := n.AuditOf("token nightshift"); got != want {
 			t.Errorf("the audit log has\n%swant\n%s", got, want)

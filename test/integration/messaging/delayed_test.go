@@ -71,7 +71,7 @@ func TestDelayedMessagesAfterAnOutage(t *testing.T) {
 		if after := time.Since(sent); got != "later" || after < 13*time.Second || after > 16*time.Second {
 			t.Errorf("%q came after %v", got, after)
 		}
-		harness.Await(t, harness.Patience, func() bool { return strings.Contains(n.CLI("problems", "-o", "json"), "delayed_late") },
+		harness.Await(t, harness.Patience, func() bool { return strings.Contains(n.CLI("problems", "-o", "json"), "delayed_overdue") },
 			func() string { return "the overdue message is not among the problems" })
 
 		if all := delayedMessages(n, "#"); len(all) != 3 || !all[0].Overdue || !all[1].Overdue || all[2].Overdue {

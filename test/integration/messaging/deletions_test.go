@@ -196,7 +196,7 @@ func TestDeletionsAreCountedAndReported(t *testing.T) {
 	}{
 		{queue, "total_bytes", 2, problems, "queues_full", func(s deletionSite) { s.exceed("queue.total_bytes", "64KiB") }},
 		{queue, "total_messages", 2, problems, "queues_full", func(s deletionSite) { s.exceed("queue.total_messages", "1") }},
-		{queue, "tenant_bytes", 2, problems, "queue_full", deletionSite.exceedTenantQuota},
+		{queue, "tenant_bytes", 2, problems, "tenant_full", deletionSite.exceedTenantQuota},
 		{queue, "messages", 2, problems, "queue_full", func(s deletionSite) { s.exceed("queue.max_messages", "1") }},
 		{queue, "bytes", 2, problems, "queue_full", func(s deletionSite) { s.exceed("queue.max_bytes", "64KiB") }},
 		{queue, "age", 3, problems, "queue_aged", func(s deletionSite) { s.exceed("queue.max_age", "2s") }},

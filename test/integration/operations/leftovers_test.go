@@ -67,20 +67,20 @@ func TestLeftoversAreListedAndRemoved(t *testing.T) {
 		if len(away) != 1 || away[0].Client != "gone" || away[0].Away < 10 {
 			t.Errorf("the abandoned sessions are %+v", away)
 		}
-		harness.Says(t, acme("session end --away-for 8s --dry-run"), "would end 1 sessions with 2 queued messages")
+		harness.Says(t, acme("session end --away-for 8s --dry-run"), "would end 1 session with 2 queued messages")
 		n.RefusesCLI([]string{"session", "end", "--away-for", "8s"}, "would end 2 sessions", "--yes")
 		n.RefusesCLI([]string{"session", "end", "--user", "nobody", "--yes"}, `there is no user "nobody"`)
-		harness.Says(t, acme("session end --away-for 8s --yes"), "ended 1 sessions with 2 queued messages")
+		harness.Says(t, acme("session end --away-for 8s --yes"), "ended 1 session with 2 queued messages")
 		harness.Says(t, acme("session end --away-for 8s"), "no offline session matches")
 
 		harness.Says(t, acme("retained get # --older-than 8s"), "AGE", "ota/old")
 		harness.Says(t, acme("retained clear # --dry-run"), "would clear 2 topics")
-		n.RefusesCLI(strings.Fields("retained clear # --older-than 8s --tenant acme"), "would clear 1 topics, such as ota/old", "--yes")
-		harness.Says(t, acme("retained clear # --older-than 8s --yes"), "1 topics cleared")
+		n.RefusesCLI(strings.Fields("retained clear # --older-than 8s --tenant acme"), "would clear 1 topic, such as ota/old", "--yes")
+		harness.Says(t, acme("retained clear # --older-than 8s --yes"), "1 topic cleared")
 		harness.Says(t, acme("retained get #"), "ota/fresh")
 		harness.Says(t, acme("session show recent"), "queue      1 messages") // It got no empty message.
 
 		harness.Says(t, n.CLI("session", "list", "--tenant", "other")+n.CLI("retained", "get", "#", "--tenant", "other"), "gone", "ota/old")
-		harness.Says(t, n.CLI("audit", "list", "-o", "json"), "offline for 8s: 1 sessions, 2 queued messages", "older than 8s: 1 topics")
+		harness.Says(t, n.CLI("audit", "list", "-o", "json"), "offline for 8s: 1 session, 2 queued messages", "older than 8s: 1 topic")
 	})
 }
