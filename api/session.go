@@ -170,6 +170,8 @@ type SessionPurged struct {
 	Change
 	Purged int  `json:"purged_messages"`       // the number of discarded messages, counted up to 100,000
 	More   bool `json:"purged_more,omitempty"` // the count reached that limit
+	// The client is a member of a share group, whose messages were kept.
+	JobsKept bool `json:"jobs_kept,omitempty"`
 }
 
 // SessionSelection selects the offline sessions to end.

@@ -24,7 +24,7 @@ type Shares struct {
 	ListShareRefused Do[ShareRefusedQuery, Page[ShareRefused]] `rest:"GET /v1/shares/{name}/refused" role:"operator" does:"List the messages that a share group has set aside."`
 	// The messages of a filter that has no members stay set aside, which the response says in its fields left and full.
 	RetryShareRefused   Do[ShareSelection, connector.Moved] `rest:"POST /v1/shares/{name}/retry" role:"operator" audit:"share/retry" defaults:"" does:"Give the refused messages of a share group to its members again."`
-	DiscardShareRefused Do[ShareSelection, connector.Moved] `rest:"POST /v1/shares/{name}/discard" role:"operator" audit:"share/discard" defaults:"" does:"Delete the refused messages of a share group."`
+	DiscardShareRefused Do[ShareSelection, connector.Moved] `rest:"POST /v1/shares/{name}/discard" role:"operator" audit:"share/discard" defaults:"" does:"Delete the refused messages of a share group, or those that wait in its backlog."`
 }
 
 // ShareRequest sets the strategy of a share group, which need not have members yet.
@@ -90,10 +90,15 @@ type ShareSelection struct {
 	Name     string `json:"name,omitempty" path:"name"` // the NAME in $share/NAME/FILTER
 	Position uint64 `json:"position,omitempty"`         // the position of one message; absent: all of them
 	UpTo     uint64 `json:"up_to,omitempty"`            // up_to from the previous response, if its more field was true
+	// Discard all messages that wait for a member, instead of the refused ones. Those that members hold are kept.
+	Backlog bool `json:"backlog,omitempty"`
 }
 
 // AuditDetail names the messages.
 func (s ShareSelection) AuditDetail() string {
+	if s.Backlog {
+		return "the waiting messages"
+	}
 	if s.Position == 0 {
 		return "all refused messages"
 	}

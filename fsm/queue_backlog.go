@@ -75,14 +75,18 @@ type backloggedClient struct {
 }
 
 // eachBackloggedFilter calls f for each filter with messages queued for the client, and the position after which
-// they start. It reads only memory.
+// they start. From LevelV070 it omits the jobs of an offline member, which go to the next worker. It reads only memory.
 func (v *view) eachBackloggedFilter(client string, f func(*sess, *filter, session.Pos)) {
 	for _, name := range v.visible.queueSessions(client) {
 		o := v.visible.session(name)
 		if o == nil {
 			continue
 		}
+		omitsJobs := v.visible.reached >= LevelV070 && !o.isPlaceholder() && o.owner.Load() == nil
 		for _, n := range o.subList() {
+			if omitsJobs && n.isShared() {
+				continue
+			}
 			if from := max(n.since, o.cursorPos()); n.hasQueue() && session.Pos(n.filter.lastPos.Load()) > from {
 				f(o, n.filter, from)
 			}

@@ -39,13 +39,12 @@ func (g *group) mainPlaceholder() *groupMember {
 }
 
 // WaitsWith returns the IDs of the sessions that hold a client's queued messages, for a Trim or View.Queue: its
-// own, and the placeholder sessions of its share groups that have no member online. It does not block.
+// own, and below LevelV070 the placeholder sessions of its share groups that have no member online. It does not block.
 func (s *Store) WaitsWith(client string) []string { return s.visible.Load().queueSessions(client) }
 
-// queueSessions implements Store.WaitsWith: it returns client and the placeholders of its offline share groups, except
-// those with refused messages, which wait for an operator.
+// queueSessions implements Store.WaitsWith. It omits refused messages, which wait for an operator.
 func (t *visibleState) queueSessions(client string) []string {
-	all := t.withPlaceholders(client, func(g *group) bool { return len(g.availableMembers()) == 0 })
+	all := t.withPlaceholders(client, func(g *group) bool { return t.reached < LevelV070 && len(g.availableMembers()) == 0 })
 	return slices.DeleteFunc(all, func(id string) bool { return id != client && strings.HasPrefix(id, "\x00"+refusedPrefix) })
 }
 

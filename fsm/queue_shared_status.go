@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
@@ -80,6 +81,25 @@ func (s *Store) ShareGroup(filter string) (*ShareGroup, error) {
 	err := v.measureShareGroup(out, queues)
 	slices.SortFunc(out.Members, func(x, y ShareMember) int { return strings.Compare(x.Client, y.Client) })
 	return out, errors.Join(err, v.Close())
+}
+
+// PlanSharePurge returns the command that discards what ShareGroup counts as waiting. It takes the apply lock, and may block
+// on the disk.
+func (s *Store) PlanSharePurge(filter string) (*logpb.Trim, error) {
+	trim := new(logpb.Trim)
+	g, queues, v := s.shareMembers(filter)
+	if g == nil {
+		return trim, nil
+	}
+	err := v.measureShareGroup(g, queues)
+	trim.Dropped = g.Waiting
+	for _, q := range queues {
+		if q.sess.isPlaceholder() && !q.sess.isRefusedQueue() {
+			cut := &logpb.SessionTrim{Client: q.sess.client, Incarnation: q.sess.incarnation, To: q.sub.filter.lastPos.Load()}
+			trim.Sessions = append(trim.Sessions, cut)
+		}
+	}
+	return trim, errors.Join(err, v.Close())
 }
 
 // shareQueue is a member or a placeholder that has messages after a position.

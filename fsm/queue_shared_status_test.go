@@ -60,12 +60,31 @@ func TestListingsOmitWhatIsAcknowledgedOutOfOrder(t *testing.T) {
 
 // Purging a session trims all that WaitsWith names, which must not include a group that it has left.
 func TestLeavingMemberDoesNotWaitWithItsGroup(t *testing.T) {
-	p := newPool(t, ShareSpread, 1, 2, "leaves", "offline")
+	p := &pool{crew: &crew{tape: newTapeAt(t, levelV060), epochs: map[string]uint64{}}, qos: 1, window: 2}
+	p.begin(1)
+	p.join("leaves", "offline")
 	p.goes("offline")
 	p.send(10, 1)
 	p.unsubscribe("leaves")
 	if got := p.store.WaitsWith("leaves"); len(got) != 1 || len(p.store.WaitsWith("offline")) != 2 {
 		t.Errorf("it waits with %q", got)
+	}
+}
+
+func TestPurgeOfAMemberKeepsItsJobs(t *testing.T) {
+	for _, isOffline := range []bool{false, true} {
+		p := newPool(t, ShareTopic, 1, 2, "m")
+		if p.send(10, 1); isOffline {
+			p.goes("m")
+		}
+		equal(t, "the sessions to purge", p.store.WaitsWith("m"), []string{"m"})
+		if listed, err := p.store.Backlogs([]string{"m"}); err != nil || (listed[0].Messages == 0) != isOffline {
+			t.Errorf("offline: %t, listed: %+v, %v", isOffline, listed, err)
+		}
+		p.purge("m")
+		if g := p.status(); int(g.Waiting)+g.Members[0].Held != 10 {
+			t.Errorf("offline: %t, the group: %+v", isOffline, g)
+		}
 	}
 }
 

@@ -115,8 +115,8 @@ func (s *Store) Stored() (messages, bytes int64, ok bool) {
 	return c.messages.Load(), c.bytes.Load(), c.known.Load()
 }
 
-// Waiting counts, up to limit, the unacknowledged messages of a session and their bytes. It includes shared
-// messages that the client would get if it connected now (see WaitsWith). It may block on the disk.
+// Waiting counts, up to limit, the unacknowledged messages of a session and their bytes. It includes the jobs that
+// the session holds, and those of the other sessions that WaitsWith names. It may block on the disk.
 func (s *Store) Waiting(client string, limit int) (messages int, bytes int64, err error) {
 	v, err := s.view()
 	if err != nil {

@@ -24,8 +24,8 @@ func readsQueues(e *logpb.Entry) bool {
 // applyTrim drops the oldest messages of queues by moving the sessions' cursors. It never drops messages of its
 // own Raft entry: they are not in the store yet, and the leader cannot have meant them.
 func (a *applier) applyTrim(c *logpb.Trim) {
-	before := session.At(a.index, 0) - 1
-	if c.Reason == 0 && c.Dropped > 0 {
+	before, isPurge := session.At(a.index, 0)-1, c.Reason == 0
+	if isPurge && c.Dropped > 0 {
 		a.emit(Event{Kind: EventPurged, Number: c.Dropped})
 	}
 	if all := min(session.Pos(c.All), before); all > 0 {
@@ -37,7 +37,7 @@ func (a *applier) applyTrim(c *logpb.Trim) {
 		a.devices.recordTrimAll(all, c.Reason)
 	}
 	isSharedLimit := c.Reason == TrimTotalMessages || c.Reason == TrimTotalBytes || c.Reason == TrimTenantBytes
-	sparesJobs := c.Reason == TrimMessages || c.Reason == TrimBytes || isSharedLimit && a.reached >= LevelV070
+	sparesJobs := c.Reason == TrimMessages || c.Reason == TrimBytes || (isSharedLimit || isPurge) && a.reached >= LevelV070
 	for _, t := range c.Sessions {
 		if s := a.sessions[t.Client]; s != nil && s.rec.Incarnation == t.Incarnation {
 			from, to := s.cursorPos(), min(session.Pos(t.To), before)

@@ -148,7 +148,7 @@ func (p *trimPlanner) measureOwners(owners map[string]*ownerBacklog, index *prot
 
 // takeAbandoned removes from owners the sessions that nobody can resume, and returns them. Such a session is offline, its
 // user was removed, and no node admits users that the cluster does not store. A disabled or banned user may come back,
-// and an import or a migration may have yet to create one.
+// and a running migration may have yet to create one. An import creates its users before their sessions.
 func (p *trimPlanner) takeAbandoned(owners map[string]*ownerBacklog) []*sess {
 	if p.t.OnlyStoredUsers == nil || p.v.visible.connectors[MoveConnector] != nil {
 		return nil
@@ -157,7 +157,7 @@ func (p *trimPlanner) takeAbandoned(owners map[string]*ownerBacklog) []*sess {
 	p.t.store.mu.Lock()
 	for _, o := range owners {
 		for _, s := range o.sessions {
-			if r := s.rec; r.Owner == "" && r.User != "" && r.Epoch != 0 && p.st.objects.users[r.User] == nil {
+			if r := s.rec; r.Owner == "" && r.User != "" && p.st.objects.users[r.User] == nil {
 				found[s] = true
 			}
 			p.t.pauseLock(1)

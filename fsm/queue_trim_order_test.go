@@ -70,9 +70,13 @@ func (r budgetTape) removeUser(name string) {
 
 // queued returns the number of messages that wait for a client, or for its share group while that is offline.
 func (r budgetTape) queued(client string) int {
-	n, _, err := r.store.Waiting(client, 1<<20)
-	require.NoError(r.t, err)
-	return n
+	total := 0
+	for _, name := range r.store.visible.Load().withPlaceholders(client, func(g *group) bool { return len(g.availableMembers()) == 0 }) {
+		n, _, err := r.store.Waiting(name, 1<<20)
+		require.NoError(r.t, err)
+		total += n
+	}
+	return total
 }
 
 func (r budgetTape) wantQueued(client string, least, most int) {
@@ -163,6 +167,26 @@ func TestRemovedUsersLoseTheirQueuesFirst(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestImportedSessionIsAbandonedOnceItsUserIsRemoved(t *testing.T) {
+	r := newBudgetTape(t, Level)
+	for _, name := range []string{"removed", "kept"} {
+		r.mustApply(&logpb.Item{Kind: &logpb.Item_UserPut{UserPut: &logpb.UserPut{Name: name}}})
+		r.mustApply(&logpb.Item{Kind: &logpb.Item_SessionPut{SessionPut: &logpb.SessionPut{
+			Client: name, User: name, Expiry: session.Never, Subscriptions: []*logpb.Subscription{{Filter: name, Qos: 1}},
+			Deposits: []*logpb.Deposit{{Topic: name, Qos: 1}},
+		}}})
+	}
+	r.removeUser("removed")
+	r.away("backend", "data")
+	r.flood("removed", 300)
+	r.flood("kept", 100)
+	r.flood("data", 700)
+	r.settle()
+	r.wantQueued("removed", 0, 0)
+	r.wantQueued("kept", 101, 101)
+	r.wantQueued("backend", 700, 700)
 }
 
 func TestAbandonedSessionThatKeepsFillingDelaysNoTrim(t *testing.T) {

@@ -33,7 +33,7 @@ type importSender struct {
 }
 
 // Send imports the plan into the cluster: tenants, ACLs and users, retained messages, sessions, and then bridges.
-// The timeout applies to each request.
+// Users must precede their sessions, which would otherwise count as abandoned. The timeout applies to each request.
 func (p *Plan) Send(ctx context.Context, c *api.Client, timeout time.Duration, progress func(sent, total int)) error {
 	newContext := func() (context.Context, func()) { return context.WithTimeout(ctx, timeout) }
 	s := &importSender{plan: p, client: c, progress: progress, newContext: newContext, total: len(p.users) + len(p.acls) + len(p.retained) + len(p.sessions)}

@@ -39,6 +39,7 @@ type State interface {
 	Moments(positions []session.Pos) (map[session.Pos]int64, error)
 	Policy() *auth.Policy
 	Ranked(clients []string, o fsm.QueueOrder, cursor string) ([]fsm.Backlog, error)
+	Reached() uint32
 	Session(client string) *logpb.Session
 	Stamp() int64
 	UnderWay(client string) (sending, receiving int)

@@ -54,7 +54,7 @@ func (s *Service) fillStoredQueues(ctx context.Context, page []api.SessionState)
 			if sess.Waiting, _, err = s.Store.Waiting(sess.Client, api.MaxWaiting); err != nil {
 				return err
 			}
-			exact -= sess.Waiting
+			exact, sess.Waiting = exact-sess.Waiting, min(sess.Waiting, sess.Queued)
 		}
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -101,9 +101,8 @@ func (s *Service) pageByQueue(ctx context.Context, q api.SessionQuery, keep func
 	return page, s.FillQueues(ctx, page.Items)
 }
 
-// QueuedMessages returns a page of a session's queued messages, oldest first. Like Store.Waiting, it includes
-// the queues of the session's shared subscriptions whose members are all offline. It skips expired messages, so
-// a page can be short or empty although more follow.
+// QueuedMessages returns a page of a session's queued messages, oldest first, from the queues that Store.WaitsWith
+// names. It skips expired messages, so a page can be short or empty although more follow.
 func (s *Service) QueuedMessages(ctx context.Context, q api.QueueQuery) (page api.Page[api.QueuedMessage], err error) {
 	var after session.Pos
 	if q.Cursor != "" {

@@ -11,6 +11,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/mqtt/topics"
 	"github.com/mqcluster/mqcluster/ops/listing"
 )
 
@@ -104,7 +105,17 @@ func (s *Service) requireAdminIfInternal(ctx context.Context, client string) err
 	return nil
 }
 
-// PurgeSession discards all queued messages of a session, and keeps its subscriptions.
+// isWorker reports whether sess is that of a client with a shared subscription.
+func isWorker(sess *logpb.Session) bool {
+	brief := fsm.SessionBrief{Client: sess.Client, User: sess.User}
+	return !brief.IsInternal() && slices.ContainsFunc(sess.Subscriptions, func(sub *logpb.SessionSubscription) bool {
+		_, _, isShared := topics.SplitShared(sub.Subscription.Filter)
+		return isShared && !fsm.IsDeposit(sub.Subscription.Filter)
+	})
+}
+
+// PurgeSession discards all queued messages of a session, and keeps its subscriptions. From fsm.LevelV070, the jobs that it
+// holds return to their share groups.
 func (s *Service) PurgeSession(ctx context.Context, client string) (out api.SessionPurged, err error) {
 	sess := s.Store.Session(client)
 	if sess == nil {
@@ -113,11 +124,17 @@ func (s *Service) PurgeSession(ctx context.Context, client string) (out api.Sess
 	if err := s.requireAdminIfInternal(ctx, client); err != nil {
 		return out, err
 	}
-	if out.Purged, _, err = s.Store.Waiting(client, maxQueueCount); err != nil {
+	if out.JobsKept = s.Store.Reached() >= fsm.LevelV070 && isWorker(sess); out.JobsKept {
+		out.Purged, err = s.Store.CountOwnQueues([]string{client})
+	} else {
+		out.Purged, _, err = s.Store.Waiting(client, maxQueueCount)
+	}
+	if err != nil {
 		return out, err
 	}
 	count := out.Purged
-	if out.More = out.Purged == maxQueueCount; out.More {
+	out.Purged, out.More = min(count, maxQueueCount), count >= maxQueueCount
+	if out.More && !out.JobsKept {
 		// This is fast for any length, but counts a message once for each filter that it matches.
 		backlogs, err := s.Store.Backlogs(s.Store.WaitsWith(client))
 		if err != nil {

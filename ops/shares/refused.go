@@ -69,9 +69,29 @@ func (s *Service) RetryShareRefused(ctx context.Context, q api.ShareSelection) (
 	return s.settle(ctx, q, true)
 }
 
-// DiscardShareRefused deletes refused messages.
+// DiscardShareRefused deletes refused messages, or the waiting ones.
 func (s *Service) DiscardShareRefused(ctx context.Context, q api.ShareSelection) (connectorapi.Moved, error) {
 	return s.settle(ctx, q, false)
+}
+
+// purge discards the waiting messages of a group's filters. It ignores those that arrive after it has counted.
+func (s *Service) purge(ctx context.Context, filters []string) (out connectorapi.Moved, err error) {
+	defer func() {
+		cmp.Or(api.AskedFrom(ctx), new(api.Asked)).Detail += fmt.Sprint(": ", out.Messages)
+	}()
+	for _, filter := range filters {
+		trim, err := s.Store.PlanSharePurge(filter)
+		if err == nil && len(trim.Sessions) > 0 {
+			_, err = s.Changes.Cluster.ProposeResult(ctx, &logpb.Item{Kind: &logpb.Item_Trim{Trim: trim}})
+		}
+		if err != nil {
+			return out, err
+		}
+		out.Messages += int(trim.Dropped)
+	}
+	out.UpTo = s.Store.AppliedIndex()
+	_, err = s.Changes.AwaitApplied(ctx, out.UpTo)
+	return out, err
 }
 
 // maxSettleTime is how long a request works before it responds that more messages may remain.
@@ -79,6 +99,9 @@ const maxSettleTime = 3 * time.Second
 
 // settle retries or discards the selected messages. It ignores those that fail after it began, or it might never end.
 func (s *Service) settle(ctx context.Context, q api.ShareSelection, retry bool) (out connectorapi.Moved, err error) {
+	if q.Backlog && (retry || q.Position != 0 || q.UpTo != 0) {
+		return out, fault.Errorf(fault.Invalid, "backlog can only be discarded as a whole: omit position and up_to, and do not retry it")
+	}
 	if err := s.Changes.CatchUp(ctx); err != nil {
 		return out, err
 	}
@@ -87,6 +110,9 @@ func (s *Service) settle(ctx context.Context, q api.ShareSelection, retry bool) 
 		return connectorapi.Moved{UpTo: q.UpTo}, nil // The previous request has discarded the last messages of an ended group.
 	} else if err != nil {
 		return out, err
+	}
+	if q.Backlog {
+		return s.purge(ctx, filters)
 	}
 	applied := s.Store.AppliedIndex()
 	out.UpTo = min(cmp.Or(q.UpTo, applied), applied)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 	"github.com/mqcluster/mqcluster/ops/change"
@@ -27,6 +28,7 @@ type State interface {
 	FailureQueues(name string) map[string]int64
 	Limits() fsm.Limits
 	ObjectsFor(one fsm.Object) fsm.Objects
+	PlanSharePurge(filter string) (*logpb.Trim, error)
 	ShareFilters() []string
 	ShareFiltersWithRefused() map[string]bool
 	ShareGroup(filter string) (*fsm.ShareGroup, error)

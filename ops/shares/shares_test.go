@@ -205,3 +205,37 @@ func TestEndedGroupWaitsForAnOperator(t *testing.T) {
 		t.Errorf("a retry with a member: %+v, %v", moved, err)
 	}
 }
+
+func TestPurgeDiscardsOnlyWhatWaitsInOneGroup(t *testing.T) {
+	for _, strategy := range []string{"spread", "topic"} {
+		s, n := newService(t)
+		n.MustPropose(putCommand("g", strategy))
+		join(t, n, "gone", "$share/g/a")
+		n.Publish("a", 1, time.Now())
+		n.MustPropose(&logpb.Item{Kind: &logpb.Item_SessionEnd{SessionEnd: &logpb.SessionEnd{Client: "gone"}}})
+		join(t, n, "m1", "$share/g/a")
+		join(t, n, "m2", "$share/g/b")
+		join(t, n, "m3", "$share/other/a")
+		n.Publish("a", 5, time.Now())
+		n.Publish("b", 6, time.Now())
+
+		q := api.ShareSelection{Name: "g", Backlog: true}
+		if _, err := s.RetryShareRefused(t.Context(), q); fault.KindOf(err) != fault.Invalid {
+			t.Errorf("a retry of the backlog: %v", err)
+		}
+		if _, err := s.DiscardShareRefused(t.Context(), api.ShareSelection{Name: "g", Backlog: true, Position: 1}); fault.KindOf(err) != fault.Invalid {
+			t.Errorf("with a position: %v", err)
+		}
+		for _, want := range []int{7, 0} {
+			if moved, err := s.DiscardShareRefused(t.Context(), q); err != nil || moved.Messages != want {
+				t.Errorf("%s: %+v, %v, want %d messages", strategy, moved, err, want)
+			}
+		}
+		if g, err := s.ShowShare(t.Context(), "g"); err != nil || g.Waiting != 0 || g.Backlog != 4 || g.Refused != 1 {
+			t.Errorf("%s: %+v, %v", strategy, g, err)
+		}
+		if g, err := s.ShowShare(t.Context(), "other"); err != nil || g.Backlog != 5 {
+			t.Errorf("%s: the other group is %+v, %v", strategy, g, err)
+		}
+	}
+}

@@ -58,7 +58,7 @@ var shownFields = map[string]string{ //nolint:gosec // names of fields, not cred
 	"api.RoleUsage":           "Name Users Rules",
 	"api.Session":             "Client User Node Address Protocol Subscriptions Expiry Queue",
 	"api.SessionDetail":       "SessionState Subs SubsUnknown Inflight Sending Receiving WillTopic WillDelay Filters SinceMS ExpiresAt",
-	"api.SessionPurged":       "Change Purged More",
+	"api.SessionPurged":       "Change Purged More JobsKept",
 	"api.SessionState":        "Session State Since Ends Waiting",
 	"api.SessionSubscription": "Filter QoS NoLocal RetainAsPublished ID Cursor",
 	"api.SessionsEnded":       "Change Ended Messages Kept",

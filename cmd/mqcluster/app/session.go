@@ -243,14 +243,18 @@ func sessionPurgeCommand(r *cli.Remote) *cobra.Command {
 		Long: `Permanently discards a session's queued messages. Its subscriptions and connection are
 unaffected, and messages already in flight to the client are not recalled.
 
-If the client is a member of a share group whose members are all offline, the group's
-backlog is discarded too.`,
+The jobs of its share groups are kept: see mqcluster share purge. Those that the client
+holds return to their group, so they may be done twice. While a node runs 0.6.0, they are
+discarded instead, and so is the backlog of a group whose members are all offline.`,
 		Example: "  mqcluster session purge dev1",
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
 			purged, err := c.PurgeSession(ctx, args[0])
 			more := ""
 			if purged.More {
 				more = " or more"
+			}
+			if purged.JobsKept {
+				more += "; the jobs of its share groups were kept (see mqcluster share purge)"
 			}
 			return r.ShowChangeAs(purged, purged.Change, err, fmt.Sprintf("purged the session of client %s: discarded %d messages%s", args[0], purged.Purged, more))
 		}),

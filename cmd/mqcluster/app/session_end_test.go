@@ -33,7 +33,7 @@ func TestUnclearSelectionIsAUsageError(t *testing.T) {
 	run := verbs(t)
 	for _, command := range []string{
 		"session end", "session end dev1 --away-for 1h", "session end dev1 --dry-run", "session end --user= --away-for 1h --yes",
-		"session end --user app --away-for= --yes", "retained clear # --older-than=",
+		"session end --user app --away-for= --yes", "retained clear # --older-than=", "share refused g --clear --dry-run", "share purge --yes",
 	} {
 		if _, errs, code := run(strings.Fields(command)...); code != 2 {
 			t.Errorf("%s: exit code %d: %s", command, code, errs)

@@ -13,11 +13,11 @@ import (
 )
 
 func (a *App) shareCommand() *cobra.Command {
-	return a.RemoteGroup("share", "Inspect share groups and set their strategies",
+	return a.RemoteGroup("share", "Inspect and manage share groups",
 		`Clients that subscribe to $share/GROUP/FILTER form a share group, and each message goes
 to one of them. Messages wait in the group's backlog until a member has room.`,
 		"  mqcluster share list\n  mqcluster share show billing\n  mqcluster share set billing --strategy topic",
-		shareListCommand, shareShowCommand, shareSetCommand, shareRefusedCommand)
+		shareListCommand, shareShowCommand, shareSetCommand, shareRefusedCommand, sharePurgeCommand)
 }
 
 func shareSetCommand(r *cli.Remote) *cobra.Command {

@@ -18,6 +18,7 @@ func shareRefusedCommand(r *cli.Remote) *cobra.Command {
 	var limit int
 	var position uint64
 	var discard, retry, ended bool
+	var confirm discardFlags
 	var cmd *cobra.Command
 	cmd = &cobra.Command{
 		Use:   "refused [GROUP]",
@@ -29,9 +30,9 @@ it, or if the group's last member leaves before it is done.
 --position selects one message, and prints its payload. --retry returns the messages to
 the group's backlog, once it has a member; other subscribers do not receive them again.
 --clear discards them. With --ended instead of GROUP, it does so for all groups that have
-no members.`,
+no members, after a confirmation.`,
 		Example: "  mqcluster share refused billing\n  mqcluster share refused billing --position 52428801 > job.json\n" +
-			"  mqcluster share refused billing --retry\n  mqcluster share refused --clear --ended",
+			"  mqcluster share refused billing --retry\n  mqcluster share refused --clear --ended --dry-run",
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
 			if limit < 1 {
 				return cli.Usagef("--limit is %d: use 1 or more", limit)
@@ -41,9 +42,11 @@ no members.`,
 			}
 			switch {
 			case ended && discard && len(args) == 0:
-				return discardEnded(ctx, r, c)
+				return discardEnded(ctx, cmd, r, c, confirm)
 			case ended || len(args) == 0:
 				return cli.Usagef("name a GROUP, or use --clear --ended for all groups that have no members")
+			case confirm.dryRun:
+				return cli.Usagef("--dry-run requires --clear --ended: to see the messages of one group, give only its name")
 			}
 			if err := api.CheckShareName(args[0]); err != nil {
 				return err
@@ -65,6 +68,7 @@ no members.`,
 	cmd.Flags().BoolVar(&discard, "clear", false, "discard the messages")
 	cmd.Flags().BoolVar(&retry, "retry", false, "queue the messages for the workers again")
 	cmd.Flags().BoolVar(&ended, "ended", false, "with --clear: select all groups that have no members")
+	confirm.addTo(cmd)
 	cmd.MarkFlagsMutuallyExclusive("clear", "retry", "limit")
 	cmd.MarkFlagsMutuallyExclusive("ended", "position")
 	return cmd
@@ -107,11 +111,9 @@ func settleAll(ctx context.Context, step api.Do[api.ShareSelection, connector.Mo
 	})
 }
 
-// discardEnded discards the refused messages of the share groups that have no members. It goes page by page, so that a group
-// has little time to get a member in between.
-func discardEnded(ctx context.Context, r *cli.Remote, c *api.Client) error {
-	var sum connector.Moved
-	groups := 0
+// eachEnded calls f for the share groups that have refused messages and no members. It goes page by page, so that a group has
+// little time to get a member in between.
+func eachEnded(ctx context.Context, c *api.Client, f func(api.ShareGroup) error) error {
 	for q, more := (api.ShareQuery{Brief: true}), true; more; more = q.Cursor != "" {
 		page, err := c.ListShares(ctx, q)
 		if err != nil {
@@ -121,17 +123,44 @@ func discardEnded(ctx context.Context, r *cli.Remote, c *api.Client) error {
 			if g.MemberCount > 0 || g.Refused == 0 {
 				continue
 			}
-			moved, err := settleAll(ctx, c.DiscardShareRefused, api.ShareSelection{Name: g.Name})
-			if err != nil && fault.From(err).Code != fault.ShareNotFound {
+			if err := f(g); err != nil {
 				return fmt.Errorf("share group %s: %w", cli.Printable(g.Name), err)
 			}
-			sum.Messages, groups = sum.Messages+moved.Messages, groups+1
-			fmt.Fprintf(r.Err, "%s: %s\n", cli.Printable(g.Name), connectors.CountMessages(moved.Messages))
 		}
 		q.Cursor = page.Next
 	}
-	return r.Show(sum, nil, func() {
-		fmt.Fprintf(r.Out, "%s discarded; share groups cleared: %d\n", connectors.CountMessages(sum.Messages), groups)
+	return nil
+}
+
+// discardEnded discards the refused messages of the share groups that have no members. It leaves a group that has ended, or
+// has set more aside, since they were counted.
+func discardEnded(ctx context.Context, cmd *cobra.Command, r *cli.Remote, c *api.Client, confirm discardFlags) error {
+	counted, total := map[string]int64{}, int64(0)
+	err := eachEnded(ctx, c, func(g api.ShareGroup) error {
+		counted[g.Name], total = g.Refused, total+g.Refused
+		fmt.Fprintf(r.Err, "%s: %s\n", cli.Printable(g.Name), connectors.CountMessages(int(g.Refused)))
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return confirm.run(cmd, r, int(total), "that share groups without members have set aside", func(ctx context.Context, c *api.Client) error {
+		var sum connector.Moved
+		groups := 0
+		err := eachEnded(ctx, c, func(g api.ShareGroup) error {
+			if g.Refused > counted[g.Name] {
+				return nil
+			}
+			moved, err := settleAll(ctx, c.DiscardShareRefused, api.ShareSelection{Name: g.Name})
+			if err != nil && fault.From(err).Code != fault.ShareNotFound {
+				return err
+			}
+			sum.Messages, groups = sum.Messages+moved.Messages, groups+1
+			return nil
+		})
+		return r.Show(sum, err, func() {
+			fmt.Fprintf(r.Out, "%s discarded; share groups cleared: %d\n", connectors.CountMessages(sum.Messages), groups)
+		})
 	})
 }
 

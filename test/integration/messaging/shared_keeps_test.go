@@ -9,9 +9,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/inprocess"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 // publishReadings publishes count jobs on a topic, and returns them in the form of Client.Wants.
@@ -87,11 +89,88 @@ func TestBacklogOutlivesTheLastWorker(t *testing.T) {
 
 		w := harness.ConnectSubscriber(t, n.Plain, "$share/g/jobs")
 		w.Quiet(time.Second)
-		harness.Says(t, n.CLI("share", "refused", "--clear", "--ended"), "6 messages discarded")
+		n.RefusesCLI([]string{"share", "refused", "--clear", "--ended"}, "add --yes")
+		harness.Says(t, n.CLI("share", "refused", "--clear", "--ended", "--dry-run"), "would discard 6 messages")
+		harness.Says(t, n.CLI("share", "refused", "--clear", "--ended", "--yes"), "6 messages discarded")
 		n.CLI("share", "refused", "g", "--retry")
 		w.Wants(jobs...)
 		n.AwaitAlarmList("set aside", false)
 		n.RefusesCLI([]string{"share", "show", "run-1"}, "no members and no strategy")
+	})
+}
+
+// holdOneJob connects a persistent worker with a window of one, which acknowledges nothing.
+func holdOneJob(n *harness.Node, filters ...string) *harness.Client {
+	o := harness.Persistent("worker", 3600)
+	o.Properties = append(o.Properties, rawmqtt.Int(rawmqtt.ReceiveMaximum, 1))
+	w := n.Connect(o)
+	w.AutoAck = false
+	for _, filter := range filters {
+		w.Sub(rawmqtt.Sub(filter, 1))
+	}
+	return w
+}
+
+func TestPurgeOfAWorkerAndOfItsGroup(t *testing.T) {
+	inprocess.Test(t, func(t *testing.T) {
+		n := harness.NewCluster(t, harness.Options{Nodes: 1}).Nodes[0]
+		source, w := harness.ConnectPublisher(t, n.Plain), holdOneJob(n, "$share/g/jobs", "$share/other/more", "own")
+		kept := publishReadings(source, "more", 1, 4)
+		w.Messages(1, harness.Patience)
+		w.Disconnect(0)
+		time.Sleep(time.Second)
+		publishReadings(source, "jobs", 1, 5)
+		publishReadings(source, "own", 1, 3)
+		page, err := n.AdminOf("").SessionPage(inprocess.Context(t), api.SessionQuery{Search: "worker", Limit: 1})
+		if err != nil || len(page.Items) != 1 || page.Items[0].Queued != 3 {
+			t.Errorf("listed: %+v, %v", page, err)
+		}
+		harness.Says(t, n.CLI("session", "purge", "worker"), "discarded 3 messages", "share groups were kept")
+
+		n.RefusesCLI([]string{"share", "purge", "g"}, "add --yes")
+		harness.Says(t, n.CLI("share", "purge", "g", "--dry-run"), "would discard 5 messages")
+		harness.Says(t, n.CLI("share", "purge", "g", "--yes"), "5 messages of share group g discarded")
+		harness.Says(t, n.CLI("share", "purge", "g"), "nothing to do")
+		harness.Says(t, n.CLI("audit", "list"), "share/discard", "the waiting messages: 5")
+		const metric = `mqcluster_queue_dropped_total{reason="purged"}`
+		harness.Await(t, harness.Patience, func() bool { return n.Metric(metric) == 3+5 }, func() string { return fmt.Sprint(n.Metric(metric)) })
+		n.CLI("verify")
+
+		w = n.Connect(harness.Persistent("worker", 3600))
+		w.Wants(kept...)
+		w.Quiet(time.Second)
+	})
+}
+
+func TestPurgeOfATenantsGroup(t *testing.T) {
+	inprocess.Test(t, func(t *testing.T) {
+		n := harness.NewCluster(t, harness.Options{Nodes: 1}).Nodes[0]
+		n.AddTenants("acme")
+		for _, tenant := range []string{"", "acme"} {
+			n.LeaveSubscribed(tenant, n.DeviceOf(tenant), "worker", "$share/g/jobs")
+			publishReadings(n.DeviceOf(tenant).Must(t, harness.Clean("source")), "jobs", 1, 2)
+		}
+		harness.Says(t, n.CLI("session", "purge", "worker", "--tenant", "acme"), "discarded 0 messages", "share groups were kept")
+		harness.Says(t, n.CLI("share", "purge", "$acme:g", "--yes"), "2 messages of share group $acme:g discarded")
+		harness.Says(t, n.CLI("share", "show", "$acme:g"), "0 waiting")
+		harness.Says(t, n.CLI("share", "show", "g"), "2 waiting")
+	})
+}
+
+func TestBacklogOfALeavingWorkerRaisesAnAlarm(t *testing.T) {
+	inprocess.Test(t, func(t *testing.T) {
+		n := harness.NewCluster(t, harness.Options{Nodes: 1}).Nodes[0]
+		w := holdOneJob(n, "$share/g/jobs")
+		jobs := publishReadings(harness.ConnectPublisher(t, n.Plain), "jobs", 1, 4)
+		w.Messages(1, harness.Patience)
+		_, err := w.Unsubscribe(w.Next(), "$share/g/jobs")
+		require.NoError(t, err)
+		w.Disconnect(0)
+		time.Sleep(time.Minute)
+		harness.Says(t, n.CLI("share", "show", "g"), "leaving")
+		n.AwaitAlarmList("In share group g, 4 messages are queued", true)
+		harness.ConnectSubscriber(t, n.Plain, "$share/g/jobs").Wants(jobs...)
+		n.AwaitAlarmList("In share group g", false)
 	})
 }
 
