@@ -1,6 +1,7 @@
 package sockets
 
 import (
+	"errors"
 	"io"
 	"net"
 	"testing"
@@ -38,12 +39,17 @@ func newLink(t *testing.T) *link {
 	return l
 }
 
-// cut makes the peer's socket drop all packets, until mend is called.
-func (l *link) cut() (mend func()) {
+// cut makes the peer's socket drop all packets, until repair is called.
+func (l *link) cut() (repair func()) {
+	var err error
 	withSocket(l.peer, func(fd int) {
 		dropAll := &unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
-		require.NoError(l.t, unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, dropAll))
+		err = unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, dropAll)
 	})
+	if errors.Is(err, unix.EPERM) {
+		l.t.Skip("this kernel lets only root attach a filter to a TCP socket")
+	}
+	require.NoError(l.t, err)
 	return func() {
 		withSocket(l.peer, func(fd int) { require.NoError(l.t, unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DETACH_FILTER, 0)) })
 	}
@@ -89,13 +95,13 @@ func TestDataIsWithdrawnFromADeadLink(t *testing.T) {
 	for name, wait := range map[string]time.Duration{"at its deadline": 500 * time.Millisecond, "before any retransmission": 0} {
 		t.Run(name, func(t *testing.T) {
 			l := newLink(t)
-			mend := l.cut()
+			repair := l.cut()
 			deadline := l.send("open", wait)
 			if at := l.awaitReset(); at.Before(deadline) {
 				t.Errorf("the reset came %v before the deadline", deadline.Sub(at))
 			}
 			poll.Until(patience, time.Millisecond, func() bool { _, open := sendStateOf(l.Conn); return !open })
-			mend()
+			repair()
 			l.wantNothingArrives()
 		})
 	}
@@ -103,10 +109,10 @@ func TestDataIsWithdrawnFromADeadLink(t *testing.T) {
 
 func TestCloseWithdrawsDataBeforeItsDeadline(t *testing.T) {
 	l := newLink(t)
-	mend := l.cut()
+	repair := l.cut()
 	l.send("open", time.Hour)
 	require.NoError(t, l.Conn.Close())
-	mend()
+	repair()
 	l.wantNothingArrives()
 }
 

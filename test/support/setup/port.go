@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"syscall"
 	"testing"
 )
 
@@ -16,6 +17,9 @@ import (
 // kernel gives to outgoing connections.
 func FreeAddress(t testing.TB) string {
 	t.Helper()
+	// A process that is started meanwhile would hold the listener for a moment, and seem to be the test's server.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	l := FreeListener(t)
 	defer l.Close()
 	return l.Addr().String()
