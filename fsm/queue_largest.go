@@ -191,7 +191,7 @@ func (q queueSums) add(f queuedFilter, readers []waitingSession, size uint64) {
 	}
 }
 
-// memberOfUnattended returns a member of g if none is available. Purging that session discards the group's backlog.
+// memberOfUnattended returns a member of g if none is connected.
 func memberOfUnattended(g *group) string {
 	members := g.memberList()
 	if slices.ContainsFunc(members, func(m groupMember) bool { return m.sess.owner.Load() != nil }) {
