@@ -8,7 +8,6 @@ import (
 
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
-	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 )
@@ -122,12 +121,11 @@ func TestReturningMemberGivesBackWhatItMayNoLongerRead(t *testing.T) {
 }
 
 func TestJobIsSetAsideOnlyAboveTheMaximumPacketSize(t *testing.T) {
-	for _, size := range []int{20, 200} {
+	// The PUBLISH has a fixed header of 2 or 3 bytes, 7 for the topic, 2 for the packet ID and 7 for the properties.
+	for size, limit := range map[int]uint32{20: 2 + 16 + 22, 200: 3 + 16 + 202} {
 		p, fits := newPool(t, ShareSpread, 1, 5), "a."+strings.Repeat("x", size)
-		limit := codec.PublishSize(5, &session.Message{Topic: "job/a", Payload: []byte(fits)},
-			codec.PublishOptions{QoS: 1, PacketID: 1, Alias: 1, SubscriptionIDs: []uint32{300}})
 		p.admin("a", readRules("m"))
-		p.joinAs("m", &logpb.Reader{User: "m", MaxPacket: uint32(limit), TopicAliases: true}, &logpb.Subscription{Filter: jobs, Qos: 1, Id: 300})
+		p.joinAs("m", &logpb.Reader{User: "m", MaxPacket: limit, TopicAliases: true}, &logpb.Subscription{Filter: jobs, Qos: 1, Id: 300})
 		p.job(fits+"x", fits)
 		p.has("m", fits)
 		equal(t, "set aside", p.refused(), []string{fits + "x too_large"})

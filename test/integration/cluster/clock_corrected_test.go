@@ -4,15 +4,16 @@ package cluster
 
 import (
 	"crypto/x509"
+	"encoding/pem"
 	"fmt"
 	"net/http"
+	"os"
 	"testing"
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/inprocess"
 	"github.com/mqcluster/mqcluster/test/support/setup"
-	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
 // Certificates are verified by the virtual clock, which cannot be set. So these tests move the clock by which the
@@ -29,9 +30,12 @@ func stepClocks(c *harness.Cluster, by time.Duration) {
 }
 
 func meshCert(n *harness.Node) *x509.Certificate {
-	certs, err := mtls.ReadCertificates(n.Path("tls", "node.crt"))
+	text, err := os.ReadFile(n.Path("tls", "node.crt"))
 	setup.Must(n.T, err)
-	return certs[0]
+	block, _ := pem.Decode(text)
+	cert, err := x509.ParseCertificate(block.Bytes)
+	setup.Must(n.T, err)
+	return cert
 }
 
 // awaitListenerCert returns the node's listener certificate once a client accepts it.
@@ -79,15 +83,15 @@ func TestRunningNodesRenewExpiredCertificates(t *testing.T) {
 		voters := c.Running()
 		serving := c.JoinWith("--serving-only")
 		time.Sleep(15 * time.Second)
-		const left = 40 * time.Second
-		stepClocks(c, left-mtls.DefaultNodeLifetime)
+		const lifetime, left = 30 * day, 40 * time.Second
+		stepClocks(c, left-lifetime)
 		for _, n := range c.Nodes {
 			n.CLI("cert", "renew", "--this-node")
 		}
 		for _, n := range c.Nodes {
 			c.Links.Isolate(n)
 		}
-		stepClocks(c, mtls.DefaultNodeLifetime-left)
+		stepClocks(c, lifetime-left)
 		time.Sleep(left)
 		c.Links.Heal()
 
