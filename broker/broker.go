@@ -260,7 +260,7 @@ func (b *Broker) Close() error {
 	}
 	deadline := time.AfterFunc(closeTimeout, func() {
 		for _, c := range all {
-			c.sock.close()
+			c.closeSocketAsync()
 		}
 	})
 	defer deadline.Stop()

@@ -135,6 +135,7 @@ func (c *client) releaseAndDisconnect(s closeInfo) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		o.awaitsRelease = false
+		c.cond.Broadcast()
 		c.wakeWriterToClose()
 	})
 }
@@ -274,7 +275,12 @@ func (c *client) closeAndWait() {
 	}
 	c.closeDeadline.CompareAndSwap(0, c.b.tick.Load()+int64(closeTimeout))
 	c.requestSweep()
-	o.hungUp = o.hungUp || c.in.peerClosed && !o.writing
+	// No writer may start once wg.Wait has begun. So a DISCONNECT that waits for the disconnect record is awaited here, until
+	// closeDeadline, or else given up.
+	for o.awaitsRelease && !o.aborted && !c.in.peerClosed {
+		c.cond.Wait()
+	}
+	o.hungUp = o.hungUp || o.awaitsRelease || c.in.peerClosed && !o.writing
 	c.cond.Broadcast()
 	c.wakeWriterToClose()
 	c.mu.Unlock()

@@ -192,6 +192,7 @@ func (c *client) closeSocketAsync() {
 	defer c.mu.Unlock()
 	if !c.out.closed && !c.out.aborted {
 		c.out.aborted, c.out.writeFailed = true, false
+		c.cond.Broadcast()
 		c.b.wg.Go(c.sock.close)
 	}
 }
