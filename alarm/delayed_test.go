@@ -23,7 +23,7 @@ func TestAlarmLastsWhileDelayedMessagesAreOverdue(t *testing.T) {
 		run(time.Minute)
 		w.wantPublished()
 
-		time.Sleep(2 * time.Hour) // advances synctest's clock
+		time.Sleep(2 * time.Hour)         // advances synctest's clock
 		w.mustPropose(PutCommand("site")) // Any entry sets the messages aside.
 		run(time.Minute)
 		w.wantPublished("started delayed_overdue")
