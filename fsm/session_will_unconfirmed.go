@@ -29,7 +29,7 @@ func reviseUnconfirmedWill(a *applier, s *sess, since uint64) {
 	if !w.Retain {
 		return
 	}
-	// The payload of a device's will can change, for example with a timestamp. Whoever has set the topic must have a
+	// The payload of a device's will can change, for example with a timestamp. The client that set the topic must have a
 	// will on it too, or nobody might ever replace its "online".
 	setter := a.sessions[a.originOfRetained(w.Topic).publisher]
 	if setter != nil && setter != s && setter.asLive != nil && setter.rec.Will.Topic == w.Topic && setter.rec.Will.Retain {

@@ -139,7 +139,7 @@ func (j *progressJudge) record(node string, r selfReport, lag time.Duration, ser
 	j.checkExclusion(n)
 }
 
-// followCatchUp updates n.catchUp after a report. A node has the time of a stall, and has it anew whenever its delay
+// followCatchUp updates n.catchUp after a report. A node has the time of a stall, which starts again whenever its delay
 // has shrunk while no client waited for it. Another incarnation gets no new time, or a link that keeps breaking would
 // never be excluded.
 func (j *progressJudge) followCatchUp(n *nodeProgress, now time.Duration) {

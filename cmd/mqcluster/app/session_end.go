@@ -102,8 +102,8 @@ func extendAge(age string, elapsed time.Duration) string {
 	return units.FormatDuration(least + elapsed.Truncate(time.Millisecond))
 }
 
-func describeEnded(verb string, e api.SessionsEnded) string {
-	text := fmt.Sprintf("%s %s with %s", verb, prose.Count(e.Ended, "session"), prose.Count(e.Messages, "queued message"))
+func describeEnded(action string, e api.SessionsEnded) string {
+	text := fmt.Sprintf("%s %s with %s", action, prose.Count(e.Ended, "session"), prose.Count(e.Messages, "queued message"))
 	if e.Ended == 0 {
 		text = "no offline session matches: nothing to do"
 	}
