@@ -21,8 +21,8 @@ func TestAbandonedLoginLeavesTheDeviceOnline(t *testing.T) {
 			p.write(p.frame("reading", "1", codec.PublishOptions{}))
 			p.conn.Close()
 		}},
-		"the close is reported much later": {afterConnack: func(_ *node, p *peer) { time.Sleep(time.Minute); p.conn.Close() }},
-		"its node drains":                  {abandon: func(n *node, _ *peer) { n.broker.draining.Store(true) }},
+		"its close crosses CONNACK": {afterConnack: func(_ *node, p *peer) { time.Sleep(900 * time.Millisecond); p.conn.Close() }},
+		"its node drains":           {abandon: func(n *node, _ *peer) { n.broker.draining.Store(true) }},
 		"its node loses its lease": {abandon: func(n *node, _ *peer) {
 			n.broker.SetServing(false)
 			time.Sleep(n.broker.Config().NoLeaseTimeout + time.Second)
@@ -61,10 +61,12 @@ func TestClientThatVanishesAfterConnackHasItsWill(t *testing.T) {
 	for name, c := range map[string]struct {
 		login, life time.Duration
 		hasSibling  bool // It has the same will, and connects during the login.
+		silent      bool // The device sends nothing after CONNECT.
 	}{
 		"after a slow login":                    {login: 2 * time.Second},
 		"after a quick login, beside a sibling": {hasSibling: true},
 		"long after a slow login":               {login: 2 * time.Second, life: 10 * time.Second, hasSibling: true},
+		"without a word":                        {login: 2 * time.Second, life: time.Second, hasSibling: true, silent: true},
 	} {
 		runOnVirtualTime(t, name, func(t *testing.T) {
 			cl := newCluster(t, 2, Config{})
@@ -75,7 +77,9 @@ func TestClientThatVanishesAfterConnackHasItsWill(t *testing.T) {
 				connect(t, cl.nodes[1], 4, "sibling", will)
 			}
 			cl.nodes[0].releaseHeld()
-			device.wantConnack(0).ping()
+			if device.wantConnack(0); !c.silent {
+				device.ping()
+			}
 			time.Sleep(c.life)
 			device.conn.Close()
 			closed := time.Now()

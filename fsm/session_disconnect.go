@@ -46,9 +46,11 @@ func (a *applier) applyRelease(c *logpb.Release, next *logpb.Claim, r *Result) {
 	a.devices.recordDisconnect(s, disconnectReasonOf(c), c)
 	a.recordFailures(s, c)
 	d := disconnectOptions{fireWill: c.Will, grace: c.Grace, aliveUntil: c.Applied}
-	if c.UnconfirmedSince != nil && a.reached >= LevelV070 {
-		reviseUnconfirmedWill(a, s, *c.UnconfirmedSince)
-		d.aliveUntil = cmp.Or(c.Applied, a.index) // If the will has a delay of its own, a later arrival cancels it too.
+	if since := c.UnconfirmedSince; since != nil && a.reached >= LevelV070 {
+		// An arrival after the claim cancels what is left, unless that could be a sibling of a client that had its CONNACK.
+		if isShared := reviseUnconfirmedWill(a, s, *since); !isShared || *since == 0 {
+			d.aliveUntil = session.Pos(s.rec.Epoch).Index()
+		}
 	}
 	a.setOffline(s, d)
 }

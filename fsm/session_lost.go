@@ -91,12 +91,12 @@ func (a *applier) disconnectAfterNodeDown(s *sess) {
 	if m := a.members.byName[s.rec.Owner]; m != nil {
 		aliveUntil = cmp.Or(m.rec.AliveUntil, aliveUntil)
 	}
-	if a.arrivedAsNodeFailed(s) {
-		s.rec.NewClient = false
-	}
 	if claimed := session.Pos(s.rec.Epoch).Index(); claimed > aliveUntil && a.reached >= LevelV070 {
 		reviseUnconfirmedWill(a, s, aliveUntil) // The node may never have sent CONNACK.
 		aliveUntil = claimed
+	}
+	if a.arrivedAsNodeFailed(s) {
+		s.rec.NewClient = false
 	}
 	a.setOffline(s, disconnectOptions{fireWill: true, grace: a.graceAfterNodeLoss(s), aliveUntil: aliveUntil})
 }

@@ -44,7 +44,10 @@ func TestWillOfAnUnconfirmedLogin(t *testing.T) {
 		"it is back with another payload":                           {nothing, func(r *tape) { r.goOnline("new", "", "offline at 12:00") }, []string{"offline"}},
 		"the login has cancelled the will of an earlier connection": {nothing, func(r *tape) { drain(r, "old") }, []string{"offline!"}},
 		"an older sibling has the same will":                        {func(r *tape) { r.connectDevice("a", "sibling", "", "offline") }, nothing, []string{"offline!"}},
-		"another user has the same will":                            {nothing, func(r *tape) { r.connectDevice("a", "new", "other", "offline") }, []string{"offline!"}},
+		"an older and a newer sibling have it": {
+			func(r *tape) { r.connectDevice("a", "older", "", "offline") }, func(r *tape) { r.goOnline("newer", "", "offline") }, []string{"offline!"},
+		},
+		"another user has the same will": {nothing, func(r *tape) { r.connectDevice("a", "new", "other", "offline") }, []string{"offline!"}},
 		"a client without a will has set the topic": {nothing, func(r *tape) {
 			_, epoch := r.connect("a", &logpb.Claim{Client: "backend"})
 			r.retain("a", "backend", epoch, "state", "online")
@@ -82,7 +85,7 @@ func TestOneReturnCancelsSeveralUnconfirmedLogins(t *testing.T) {
 	}
 }
 
-// A slow login is also marked as unconfirmed if it was real, and then keeps what its disconnect record says.
+// A slow login can be marked as unconfirmed although it was real, and then keeps what its disconnect record says.
 func TestDelayedWillOfAnUnconfirmedLoginKeepsANewerStatus(t *testing.T) {
 	r := newTape(t)
 	epoch := r.connectDevice("b", "slow", "", "offline")
@@ -101,6 +104,42 @@ func TestArrivalCancelsTheWillDelayOfAnUnconfirmedLogin(t *testing.T) {
 	r.release("b", &logpb.Release{Client: "abandoned", Epoch: epoch, Will: true, UnconfirmedSince: new(uint64(0))})
 	r.goOnline("new", "", "offline")
 	if got := r.statusMessages(); !slices.Equal(got, []string{"online!"}) {
+		t.Errorf("got %q", got)
+	}
+}
+
+// The will of the drained connection is still due if the login that has cancelled it comes to nothing.
+func TestAbandonedLoginBesideASiblingPassesOnADelayedWill(t *testing.T) {
+	for name, c := range map[string]struct {
+		login, next string
+		want        int
+	}{
+		"the same ID":       {login: "old", want: 1},
+		"a new ID":          {login: "abandoned", want: 1},
+		"it is back by now": {login: "abandoned", next: "new"},
+	} {
+		r := newTape(t)
+		r.connectDevice("a", "sibling", "", "offline")
+		r.release("a", &logpb.Release{Client: "old", Epoch: r.connectDevice("a", "old", "", "offline"), Will: true, Grace: 60})
+		epoch := r.connectDevice("b", c.login, "", "offline")
+		if c.next != "" {
+			r.connectDevice("a", c.next, "", "offline")
+		}
+		r.release("b", &logpb.Release{Client: c.login, Epoch: epoch, Will: true, UnconfirmedSince: new(uint64(0))})
+		if got := r.statusMessages(); len(got) != c.want {
+			t.Errorf("%s: got %q, want %d wills", name, got, c.want)
+		}
+	}
+}
+
+func TestSiblingDoesNotCancelTheWillDelayOfASlowLogin(t *testing.T) {
+	r := newTape(t)
+	r.connectDevice("a", "older", "", "offline")
+	since := r.index
+	_, epoch := r.connect("b", &logpb.Claim{Client: "slow", Expiry: 600, Will: &logpb.Will{Topic: "state", Payload: []byte("offline"), Delay: 30}})
+	r.release("b", &logpb.Release{Client: "slow", Epoch: epoch, Will: true, UnconfirmedSince: &since})
+	r.connectDevice("a", "newer", "", "offline")
+	if got := r.statusMessages(); !slices.Equal(got, []string{"offline"}) {
 		t.Errorf("got %q", got)
 	}
 }
