@@ -201,7 +201,7 @@ func (n *Node) openConsensus(ctx context.Context) error {
 	rebuild := n.rebuild.last.Load()
 	cfg.DistrustSnapshot = rebuild.Stage == datadir.CatchingUp && rebuild.PeerSnapshot
 	c, err := consensus.Open(ctx, cfg, consensus.Deps{
-		FSM: n.store, State: n.store, Network: n.mesh, Fatal: n.rebuild.halt,
+		FSM: n.store, State: n.store, Network: n.mesh, CertExpiry: n.identity.NotAfter, Fatal: n.rebuild.halt,
 		Logger: n.log, Registerer: n.reg, NextDue: n.store.Due, ShouldStepClock: n.shouldStepClockAfterOutage, WallOffset: n.store.Ahead,
 		OnAddress: n.addresses.addHint, OnSecrets: n.secrets.Receive, DiskState: n.disk.State, Space: n.disk.SpaceAndThresholds, Tables: n.store,
 		Now: n.deps.Now, Wall: n.deps.Wall, Storage: n.deps.Storage,

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cluster/consensus"
@@ -15,9 +14,6 @@ import (
 // Ready is the readiness check of admin.Health. It reports whether the node can serve clients, or why not.
 func (op *Operator) Ready() api.Readiness {
 	st := op.Consensus.Status()
-	if time.Now().After(op.Identity.NotAfter()) {
-		st.PeerRefusal = nil // Peers refuse an expired certificate with the same alert as that of a removed node.
-	}
 	r := api.Readiness{
 		Lease:    st.Leased && op.Node.Admitting(),
 		CaughtUp: isCaughtUp(st),

@@ -139,6 +139,8 @@ type Deps struct {
 	FSM     raft.FSM
 	State   State
 	Network Network
+	// CertExpiry returns when the certificate that Network presents expires. It may be nil.
+	CertExpiry func() time.Time
 	// Fatal ends the process. It is called when the log store has failed and its content is unknown.
 	Fatal      func(error)
 	Logger     *slog.Logger

@@ -50,7 +50,7 @@ func (c *Consensus) dialPeer(ctx context.Context, node, store, proto string) (ne
 		return nil, err
 	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
-	err = sendHandshake(conn, c.cfg.Generation, store)
+	err = c.explainExpiry(sendHandshake(conn, c.cfg.Generation, store))
 	if !stop() {
 		return nil, fmt.Errorf("node %s: %w", node, ctx.Err())
 	}
@@ -116,7 +116,15 @@ func ExplainCertError(err error) error {
 	case "tls: unknown certificate authority":
 		return fmt.Errorf("%w: it does not trust the CA of this node's certificate, which was replaced while this node was offline: empty this node's data directory and join again with --replace", ErrPeerRefused)
 	}
-	return fmt.Errorf("%w: it rejects this node's certificate (%w): %w", ErrPeerRefused, err, ErrRemoved)
+	return fmt.Errorf("%w: it rejects this node's certificate (%w): unless its clock is wrong, %w", ErrPeerRefused, err, ErrRemoved)
+}
+
+// explainExpiry replaces an ErrRemoved while this node's certificate has expired, because peers send the same alert for both.
+func (c *Consensus) explainExpiry(err error) error {
+	if errors.Is(err, ErrRemoved) && c.deps.CertExpiry != nil && time.Now().After(c.deps.CertExpiry()) {
+		return fmt.Errorf("%w: this node's certificate has expired: correct its clock if that is wrong; otherwise a voter renews it itself, and another node must join again", ErrPeerRefused)
+	}
+	return err
 }
 
 // acceptHandshake answers an accepted connection's handshake. On error it closes conn, and logs a refusal.

@@ -1,10 +1,13 @@
 package consensus
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -28,6 +31,35 @@ func TestCertificateError(t *testing.T) {
 		got := ExplainCertError(tt.err)
 		if errors.Is(got, ErrPeerRefused) != tt.refused || errors.Is(got, ErrRemoved) != tt.removed {
 			t.Errorf("%v: %v", tt.err, got)
+		}
+	}
+}
+
+// refusingNetwork connects to peers that reject this node's certificate.
+type refusingNetwork struct{ net.Conn }
+
+func (refusingNetwork) Dial(context.Context, string, string) (net.Conn, error) {
+	conn, _ := net.Pipe()
+	return refusingNetwork{conn}, nil
+}
+
+func (refusingNetwork) Write([]byte) (int, error) {
+	return 0, &net.OpError{Op: "remote error", Err: errors.New("tls: bad certificate")}
+}
+
+func TestExpiredCertificateIsNoRemoval(t *testing.T) {
+	for left, expired := range map[time.Duration]bool{-time.Hour: true, time.Hour: false} {
+		var log bytes.Buffer
+		c := &Consensus{
+			deps: Deps{Network: refusingNetwork{}, CertExpiry: func() time.Time { return time.Now().Add(left) }},
+			log:  slog.New(slog.NewTextHandler(&log, nil)), now: func() time.Duration { return 0 },
+		}
+		err := c.CheckHandshake(t.Context(), "n1")
+		if !errors.Is(err, ErrPeerRefused) || errors.Is(err, ErrRemoved) == expired {
+			t.Errorf("expired %v: %v", expired, err)
+		}
+		if line := log.String(); strings.Contains(line, "has expired") != expired || strings.Contains(line, "was removed") == expired {
+			t.Errorf("expired %v: logged %s", expired, line)
 		}
 	}
 }

@@ -88,7 +88,7 @@ func (c *Consensus) Status() Status {
 		AwaitsSnapshot: c.awaitsSnapshot(), LostEntries: c.lost.Load(), Standing: c.Standing(),
 	}
 	if !s.Leased {
-		s.PeerRefusal = c.handshakes.refusalReason()
+		s.PeerRefusal = c.explainExpiry(c.handshakes.refusalReason())
 	}
 	lead := c.lead.Load()
 	if lead == nil {
