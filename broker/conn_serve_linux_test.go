@@ -8,6 +8,7 @@ import (
 
 	"github.com/mochi-mqtt/server/v2/packets"
 
+	"github.com/mqcluster/mqcluster/internal/sockets"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/test/support/require"
 )
@@ -74,7 +75,7 @@ func TestPingOfAClientThatDoesNotRead(t *testing.T) {
 	n.wrap.Store(&wrap)
 	d := newDevice(t, n, "device", 0)
 	awaitIdle(t, d.server)
-	socket := underlyingConn(d.server.sock.conn)
+	socket := sockets.Underlying(d.server.sock.conn)
 	until(t, func() bool {
 		require.NoError(t, socket.SetWriteDeadline(time.Now().Add(10*time.Millisecond)))
 		_, err := socket.Write(make([]byte, 1<<20))

@@ -6,22 +6,14 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-)
 
-// withSocket calls f with the file descriptor underneath conn, and returns false if there is none.
-func withSocket(conn net.Conn, f func(fd int)) bool {
-	s, ok := underlyingConn(conn).(syscall.Conn)
-	if !ok {
-		return false
-	}
-	raw, err := s.SyscallConn()
-	return err == nil && raw.Control(func(fd uintptr) { f(int(fd)) }) == nil
-}
+	"github.com/mqcluster/mqcluster/internal/sockets"
+)
 
 // hasUnreadData reports whether the socket underneath conn has data or EOF to read, and whether that is
 // known.
 func hasUnreadData(conn net.Conn) (more, known bool) {
-	known = withSocket(conn, func(fd int) {
+	known = sockets.Control(conn, func(fd int) {
 		var one [1]byte
 		_, _, err := syscall.Recvfrom(fd, one[:], syscall.MSG_PEEK|syscall.MSG_DONTWAIT)
 		more = err != syscall.EAGAIN //nolint:errorlint // a bare errno
@@ -31,7 +23,7 @@ func hasUnreadData(conn net.Conn) (more, known bool) {
 
 // tcpStateOf reads TCP_INFO from the socket underneath conn. It does not block.
 func tcpStateOf(conn net.Conn) (s tcpState, known bool) {
-	withSocket(conn, func(fd int) {
+	sockets.Control(conn, func(fd int) {
 		if info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
 			s = tcpState{acked: info.Bytes_acked, unsent: info.Notsent_bytes > 0, idle: time.Duration(info.Last_data_recv) * time.Millisecond}
 			s.peerClosed, known = info.State != unix.BPF_TCP_ESTABLISHED, true
@@ -46,7 +38,7 @@ func tcpStateOf(conn net.Conn) (s tcpState, known bool) {
 
 // isSendBufferEmpty reports whether the peer is known to have acknowledged all that was written to conn.
 func isSendBufferEmpty(conn net.Conn) (empty bool) {
-	withSocket(conn, func(fd int) {
+	sockets.Control(conn, func(fd int) {
 		n, err := unix.IoctlGetInt(fd, unix.SIOCOUTQ)
 		empty = err == nil && n == 0
 	})
@@ -55,7 +47,7 @@ func isSendBufferEmpty(conn net.Conn) (empty bool) {
 
 // setUserTimeout sets for how long the kernel retransmits unacknowledged data.
 func setUserTimeout(conn net.Conn, d time.Duration) {
-	withSocket(conn, func(fd int) {
+	sockets.Control(conn, func(fd int) {
 		_ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(d.Milliseconds())) // on failure the default stays
 	})
 }

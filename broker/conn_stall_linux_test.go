@@ -11,6 +11,7 @@ import (
 	"github.com/mochi-mqtt/server/v2/packets"
 	"golang.org/x/sys/unix"
 
+	"github.com/mqcluster/mqcluster/internal/sockets"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/test/support/require"
 )
@@ -95,7 +96,7 @@ func TestSleeperOutlastsStallTimeout(t *testing.T) {
 	t.Parallel()
 	n, d := flooded(t, 1200)
 	var ms int
-	withSocket(d.server.sock.conn, func(fd int) { ms, _ = unix.GetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT) })
+	sockets.Control(d.server.sock.conn, func(fd int) { ms, _ = unix.GetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT) })
 	if ms != 1800_000 {
 		t.Errorf("the kernel gives up after %d ms", ms)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/sockets"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
@@ -120,7 +121,7 @@ func (c *client) isAbandonedTakeover(start loginStart) bool {
 		return true
 	}
 	socket, _ := tcpStateOf(c.sock.conn)
-	sentOnlyConnect := underlyingConn(c.sock.conn) == c.sock.conn && c.in.r == c.in.w && !socket.unread
+	sentOnlyConnect := sockets.Underlying(c.sock.conn) == c.sock.conn && c.in.r == c.in.w && !socket.unread
 	return socket.peerClosed && (sentOnlyConnect || time.Since(start.at) > staleClaimTimeout)
 }
 

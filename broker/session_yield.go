@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"net"
 	"time"
 
 	"github.com/mqcluster/mqcluster/fsm"
@@ -64,12 +63,4 @@ func (c *client) setFinalReadDeadline() {
 	}
 	c.in.drained = !more
 	_ = c.sock.conn.SetReadDeadline(by) // An error means that the socket is closed, which Read reports.
-}
-
-// underlyingConn returns the connection below conn's TLS and other wrappers, or conn if it has none.
-func underlyingConn(conn net.Conn) net.Conn {
-	if c, ok := conn.(interface{ NetConn() net.Conn }); ok {
-		return underlyingConn(c.NetConn())
-	}
-	return conn
 }

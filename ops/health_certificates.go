@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/alarm"
-	"github.com/mqcluster/mqcluster/cluster/ca"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
@@ -14,23 +13,22 @@ import (
 // checkOwnCerts describes a certificate that this node has failed to renew, or returns "". blocks means that the node is
 // therefore not ready. Files that the operator provides do not count, because all nodes usually share them.
 func (op *Operator) checkOwnCerts() (problem string, blocks bool) {
-	c := op.Authority.InvalidCert()
-	if c == nil {
+	c := op.invalidCert()
+	if c.Until.IsZero() {
 		return "", false
 	}
 	what, remedy := "certificate", "a voter renews it itself, and another node must join again"
 	if c.ForClients {
 		what, remedy = "certificate for clients", "see the server log"
 	}
-	now := time.Now()
 	problem = fmt.Sprintf("the node's %s is valid from %s to %s, but its clock shows %s: correct the clock if it is wrong; otherwise %s",
-		what, c.NotBefore.UTC().Format(time.RFC3339), c.NotAfter.UTC().Format(time.RFC3339), now.UTC().Format(time.DateOnly), remedy)
-	return problem, blocksClients(c, op.othersValid.Load(), op.Config().Listeners, now)
+		what, c.From.UTC().Format(time.RFC3339), c.Until.UTC().Format(time.RFC3339), c.Clock.UTC().Format(time.DateOnly), remedy)
+	return problem, blocksClients(c, op.othersValid.Load(), op.Config().Listeners)
 }
 
 // blocksClients reports whether clients are better off without a node that has an invalid certificate: either another node
 // has a valid one, or every listener presents an expired one. A site that still works is never taken off its load balancer.
-func blocksClients(c *ca.InvalidCert, othersValid bool, listeners []config.Listener, now time.Time) bool {
+func blocksClients(c alarm.InvalidCert, othersValid bool, listeners []config.Listener) bool {
 	presents := func(l config.Listener) bool { return l.Secure() && l.TLS.CertFile == "" }
 	switch {
 	case !c.ForClients:
@@ -38,7 +36,7 @@ func blocksClients(c *ca.InvalidCert, othersValid bool, listeners []config.Liste
 	case !slices.ContainsFunc(listeners, presents):
 		return false
 	}
-	return othersValid || now.After(c.NotAfter) && !slices.ContainsFunc(listeners, func(l config.Listener) bool { return !presents(l) })
+	return othersValid || c.Clock.After(c.Until) && !slices.ContainsFunc(listeners, func(l config.Listener) bool { return !presents(l) })
 }
 
 // hasOtherValidNode reports whether the node self has an invalid certificate, and another could take its clients. If
@@ -58,11 +56,11 @@ func hasOtherValidNode(self string, members []*logpb.Member, reports []nodeStatu
 	return false
 }
 
-// invalidCert returns what checkOwnCerts describes, for the alarms.
+// invalidCert describes the certificate that this node has failed to renew. It is zero if there is none.
 func (op *Operator) invalidCert() alarm.InvalidCert {
-	c := op.Authority.InvalidCert()
-	if c == nil {
+	leaf, forClients := op.Authority.InvalidCert()
+	if leaf == nil {
 		return alarm.InvalidCert{}
 	}
-	return alarm.InvalidCert{ForClients: c.ForClients, From: c.NotBefore, Until: c.NotAfter, Clock: time.Now()}
+	return alarm.InvalidCert{ForClients: forClients, From: leaf.NotBefore, Until: leaf.NotAfter, Clock: time.Now()}
 }

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/alarm"
-	"github.com/mqcluster/mqcluster/cluster/ca"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
@@ -18,20 +17,21 @@ func TestWhichInvalidCertificateBlocksClients(t *testing.T) {
 	type listeners = []config.Listener
 	expired := now.Add(-time.Hour)
 	for name, tt := range map[string]struct {
-		cert        ca.InvalidCert
+		cert        alarm.InvalidCert
 		othersValid bool
 		listeners   listeners
 		want        bool
 	}{
-		"the mesh's, on this node":     {ca.InvalidCert{}, true, listeners{plain}, true},
-		"the mesh's, on all nodes":     {ca.InvalidCert{}, false, listeners{secure}, false},
-		"no listener presents it":      {ca.InvalidCert{ForClients: true, NotAfter: expired}, true, listeners{plain, ownFile}, false},
-		"one does, on this node":       {ca.InvalidCert{ForClients: true, NotAfter: expired}, true, listeners{plain, secure}, true},
-		"one does, on all nodes":       {ca.InvalidCert{ForClients: true, NotAfter: expired}, false, listeners{plain, secure}, false},
-		"all do, on all nodes":         {ca.InvalidCert{ForClients: true, NotAfter: expired}, false, listeners{secure}, true},
-		"all clocks may be far behind": {ca.InvalidCert{ForClients: true, NotAfter: now.Add(time.Hour)}, false, listeners{secure}, false},
+		"the mesh's, on this node":     {alarm.InvalidCert{}, true, listeners{plain}, true},
+		"the mesh's, on all nodes":     {alarm.InvalidCert{}, false, listeners{secure}, false},
+		"no listener presents it":      {alarm.InvalidCert{ForClients: true, Until: expired}, true, listeners{plain, ownFile}, false},
+		"one does, on this node":       {alarm.InvalidCert{ForClients: true, Until: expired}, true, listeners{plain, secure}, true},
+		"one does, on all nodes":       {alarm.InvalidCert{ForClients: true, Until: expired}, false, listeners{plain, secure}, false},
+		"all do, on all nodes":         {alarm.InvalidCert{ForClients: true, Until: expired}, false, listeners{secure}, true},
+		"all clocks may be far behind": {alarm.InvalidCert{ForClients: true, Until: now.Add(time.Hour)}, false, listeners{secure}, false},
 	} {
-		if got := blocksClients(&tt.cert, tt.othersValid, tt.listeners, now); got != tt.want {
+		tt.cert.Clock = now
+		if got := blocksClients(tt.cert, tt.othersValid, tt.listeners); got != tt.want {
 			t.Errorf("%s: got %v", name, got)
 		}
 	}

@@ -126,11 +126,11 @@ func TestRenewExpired(t *testing.T) {
 	require.NoError(t, m.save(dir))
 	_, err := OpenIdentity(dir, testCluster)
 	wantErr(t, err, ErrExpired)
-	i := must(RenewExpired(dir, ca, 0, now))
+	i := must(RenewExpired(dir, ca, now))
 	if i.ID() != "n1" || CheckName(i.Leaf(), "a.example") != nil || i.NotAfter().Before(now) {
 		t.Errorf("renewed to %s until %s", i.ID(), i.NotAfter())
 	}
-	_, err = RenewExpired(dir, newCA(t, "quarry"), 0, now)
+	_, err = RenewExpired(dir, newCA(t, "quarry"), now)
 	wantErr(t, err, ErrUntrusted)
 }
 

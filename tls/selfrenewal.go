@@ -12,12 +12,12 @@ import (
 
 // RenewExpired signs and saves a new certificate for the node key in dir, with the names of the old one. It is
 // for a voter that holds the CA key and restarts after its certificate has expired.
-func RenewExpired(dir string, ca *CA, lifetime time.Duration, now time.Time) (*Identity, error) {
+func RenewExpired(dir string, ca *CA, now time.Time) (*Identity, error) {
 	m, err := readMaterial(dir, false)
 	if err != nil {
 		return nil, err
 	}
-	if m.Cert, err = ca.extend(m, lifetime, now); err != nil {
+	if m.Cert, err = ca.extend(m, now); err != nil {
 		return nil, err
 	}
 	return CreateIdentity(dir, ca.clusterID, m)
@@ -26,7 +26,7 @@ func RenewExpired(dir string, ca *CA, lifetime time.Duration, now time.Time) (*I
 // RenewExpired is the function of that name for a running node.
 func (i *Identity) RenewExpired(ca *CA, now time.Time) error {
 	m := i.Material()
-	cert, err := ca.extend(m, 0, now)
+	cert, err := ca.extend(m, now)
 	if err != nil {
 		return err
 	}
@@ -42,7 +42,7 @@ func recordedSerial(cert *x509.Certificate) string {
 }
 
 // extend returns a new certificate, in PEM, for the key and the names of the node certificate in m.
-func (ca *CA) extend(m Material, lifetime time.Duration, now time.Time) ([]byte, error) {
+func (ca *CA) extend(m Material, now time.Time) ([]byte, error) {
 	certs, err := ParseCertificates(fileNode, m.Cert)
 	if err != nil {
 		return nil, err
@@ -55,7 +55,7 @@ func (ca *CA) extend(m Material, lifetime time.Duration, now time.Time) ([]byte,
 	if err != nil {
 		return nil, err
 	}
-	l, err := ca.leafSpecFor(Profile{Kind: KindNode, Name: id, Names: namesIn(certs[0]), Lifetime: lifetime})
+	l, err := ca.leafSpecFor(Profile{Kind: KindNode, Name: id, Names: namesIn(certs[0])})
 	if err != nil {
 		return nil, err
 	}

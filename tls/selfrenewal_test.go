@@ -21,7 +21,7 @@ func TestSelfRenewalKeepsARevocation(t *testing.T) {
 		}
 		for _, renew := range []func(){
 			func() { require.NoError(t, node.RenewExpired(ca, time.Now())) },
-			func() { node = must(RenewExpired(node.dir, ca, 0, time.Now())) },
+			func() { node = must(RenewExpired(node.dir, ca, time.Now())) },
 		} {
 			time.Sleep(DefaultNodeLifetime + day)
 			require.NoError(t, peer.RenewExpired(ca, time.Now()))

@@ -110,7 +110,7 @@ func TestServerCertificates(t *testing.T) {
 
 		// A node that was off for long: its own certificate serves until there are new ones.
 		time.Sleep(31 * 24 * time.Hour)
-		node = must(RenewExpired(node.dir, ca, 0, time.Now()))
+		node = must(RenewExpired(node.dir, ca, time.Now()))
 		if l = must(OpenListener(ListenerConfig{}, node)); !l.Leaf().Equal(node.Leaf()) {
 			t.Error("an expired certificate is served")
 		}

@@ -24,13 +24,12 @@ import (
 // unusable. Each renewal adds a Raft log entry, and retrying does not fix a wrong clock or a bad disk.
 type renewBackoff struct {
 	mu       iolock.Mutex
-	failures int           // consecutive unusable certificates
-	retryAt  time.Time     // the end of the delay after the last failure
-	skew     time.Duration // how far the cluster's wall time was ahead of this node's when that last changed
+	failures int       // consecutive unusable certificates
+	retryAt  time.Time // the end of the delay after the last failure
 
 	// Only renewIfDue uses these, without mu.
 	lastAttempt    time.Time
-	lastSkew       time.Duration // like skew, when lastAttempt was last cleared
+	skew           time.Duration // as in noteSkew, when a clock was last corrected
 	postdatedSince time.Time     // since when the mesh certificate has not been valid yet, or zero
 }
 
@@ -65,13 +64,16 @@ func (r *renewBackoff) recordResult(leaf *x509.Certificate, err error) error {
 	return nil
 }
 
-// mayRequest reports whether a certificate may be requested now. skew is how far the cluster's wall time is ahead of this
-// node's. The delay ends when either clock has been corrected. The caller holds mu.
-func (r *renewBackoff) mayRequest(skew time.Duration) bool {
+// isWaiting reports whether a request for a certificate must wait. The caller holds mu.
+func (r *renewBackoff) isWaiting() bool { return r.failures > 0 && time.Now().Before(r.retryAt) }
+
+// noteSkew ends all delays when a clock has been corrected. skew is how far the cluster's wall time is ahead of this node's.
+func (r *renewBackoff) noteSkew(skew time.Duration) {
 	if (skew - r.skew).Abs() >= minClockStep {
-		r.skew, r.retryAt = skew, time.Time{}
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.skew, r.retryAt, r.lastAttempt = skew, time.Time{}, time.Time{}
 	}
-	return r.failures == 0 || !time.Now().Before(r.retryAt)
 }
 
 func (r *renewBackoff) reset() {
@@ -121,7 +123,7 @@ func (a *Authority) handleRenew(ctx context.Context, r renewRequest) ([]byte, er
 
 // requestCert asks the leader to sign this node's mesh or listener certificate. The caller holds renewal.mu.
 func (a *Authority) requestCert(ctx context.Context, key crypto.Signer, forClients bool) ([]byte, error) {
-	if !a.renewal.mayRequest(time.Until(a.loggedTime())) {
+	if a.renewal.isWaiting() {
 		return nil, errRenewBackoff
 	}
 	csr, err := mtls.NewNodeRequest(key)
@@ -205,9 +207,7 @@ func needsRenewal(leaf *x509.Certificate, now time.Time) bool {
 // renewIfDue is the periodic task that renews this node's listener and mesh certificates when they need it.
 func (a *Authority) renewIfDue(ctx context.Context) {
 	now := time.Now()
-	if skew := a.loggedTime().Sub(now); (skew - a.renewal.lastSkew).Abs() >= minClockStep {
-		a.renewal.lastSkew, a.renewal.lastAttempt = skew, time.Time{} // The voters' clocks are corrected one by one.
-	}
+	a.renewal.noteSkew(a.loggedTime().Sub(now))
 	if a.isInvalid(a.identity.Leaf(), hasExpired) && now.Sub(a.renewal.lastAttempt) >= renewRetryInterval {
 		err := a.renewExpired()
 		if a.logRenewal("the node's expired certificate", err); err != nil {
@@ -287,7 +287,7 @@ func (k *Keyring) withAnyCA(sign func(*mtls.CA) error) error {
 // from this keyring. It fails if there is none. The error includes expired, which is the original error.
 func (k *Keyring) RenewExpired(id string, expired error) (own *mtls.Identity, err error) {
 	err = k.withAnyCA(func(ca *mtls.CA) (err error) {
-		own, err = mtls.RenewExpired(k.dir.TLS(), ca, 0, time.Now())
+		own, err = mtls.RenewExpired(k.dir.TLS(), ca, time.Now())
 		return err
 	})
 	if err == nil {

@@ -12,6 +12,11 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
 
+func mayRequest(r *renewBackoff, skew time.Duration) bool {
+	r.noteSkew(skew)
+	return !r.isWaiting()
+}
+
 // What the leader signs is an entry of the log: a node that cannot use it asks a few
 // times a day, and at once when it could.
 func TestRenewerPauses(t *testing.T) {
@@ -19,7 +24,7 @@ func TestRenewerPauses(t *testing.T) {
 		var r renewBackoff
 		asked := 0
 		try := func(ahead time.Duration, err error) {
-			if !r.mayRequest(ahead) {
+			if !mayRequest(&r, ahead) {
 				return
 			}
 			asked++
@@ -56,15 +61,15 @@ func TestRenewalWaitEndsWhenAClockIsCorrected(t *testing.T) {
 		"the voters' clocks were behind": {-90 * day, errors.New("expired")},
 	} {
 		var r renewBackoff
-		r.mayRequest(tt.skew)
+		mayRequest(&r, tt.skew)
 		_ = r.recordResult(&x509.Certificate{NotBefore: time.Now().Add(tt.skew)}, tt.err)
-		if r.mayRequest(tt.skew + time.Minute) {
+		if mayRequest(&r, tt.skew+time.Minute) {
 			t.Errorf("%s: asks again although the next certificate would be no better", name)
 		}
-		if first, second := r.mayRequest(0), r.mayRequest(0); !first || !second { // There are two listener certificates.
+		if first, second := mayRequest(&r, 0), mayRequest(&r, 0); !first || !second { // There are two listener certificates.
 			t.Errorf("%s: waits although the clocks are correct now", name)
 		}
-		if _ = r.recordResult(nil, errors.New("the disk is full")); r.mayRequest(0) {
+		if _ = r.recordResult(nil, errors.New("the disk is full")); mayRequest(&r, 0) {
 			t.Errorf("%s: asks again at once although the certificate could not be installed", name)
 		}
 	}

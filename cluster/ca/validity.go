@@ -9,21 +9,16 @@ import (
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
-// InvalidCert describes a certificate of this node, from the cluster's CA, that has expired or is not valid yet.
-type InvalidCert struct {
-	ForClients          bool // it is the listener certificate, and not the mesh certificate
-	NotBefore, NotAfter time.Time
-}
-
-// InvalidCert returns the certificate that this node has failed to renew in time, or nil. It does not block.
-func (a *Authority) InvalidCert() *InvalidCert {
-	if leaf := a.identity.Leaf(); a.isInvalid(leaf, hasExpired) {
-		return &InvalidCert{NotBefore: leaf.NotBefore, NotAfter: leaf.NotAfter}
+// InvalidCert returns the certificate from the cluster's CA that this node has failed to renew in time, or nil. forClients
+// means that it is the listener certificate, and not the mesh certificate. It does not block.
+func (a *Authority) InvalidCert() (leaf *x509.Certificate, forClients bool) {
+	if leaf = a.identity.Leaf(); a.isInvalid(leaf, hasExpired) {
+		return leaf, false
 	}
-	if leaf, _ := a.identity.Server(); leaf != nil && a.isInvalid(leaf, isOutsideValidity) {
-		return &InvalidCert{ForClients: true, NotBefore: leaf.NotBefore, NotAfter: leaf.NotAfter}
+	if leaf, _ = a.identity.Server(); leaf != nil && a.isInvalid(leaf, isOutsideValidity) {
+		return leaf, true
 	}
-	return nil
+	return nil, false
 }
 
 func hasExpired(leaf *x509.Certificate, at time.Time) bool { return at.After(leaf.NotAfter) }

@@ -59,7 +59,7 @@ func (w *Withdrawer) Watch(size int, deadline time.Time) {
 func (w *Withdrawer) check() {
 	if w.isLate() {
 		w.OnReset()
-		_ = underlying(w.Conn).Close() // It may be closed already.
+		_ = Underlying(w.Conn).Close() // It may be closed already.
 	}
 }
 
@@ -85,12 +85,4 @@ func (w *Withdrawer) isLate() bool {
 	}
 	time.AfterFunc(next, w.check)
 	return false
-}
-
-// underlying returns the connection below the TLS and other wrappers of conn.
-func underlying(conn net.Conn) net.Conn {
-	if c, ok := conn.(interface{ NetConn() net.Conn }); ok {
-		return underlying(c.NetConn())
-	}
-	return conn
 }

@@ -42,7 +42,7 @@ func newLink(t *testing.T) *link {
 // cut makes the peer's socket drop all packets, until repair is called.
 func (l *link) cut() (repair func()) {
 	var err error
-	withSocket(l.peer, func(fd int) {
+	Control(l.peer, func(fd int) {
 		dropAll := &unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
 		err = unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, dropAll)
 	})
@@ -51,7 +51,7 @@ func (l *link) cut() (repair func()) {
 	}
 	require.NoError(l.t, err)
 	return func() {
-		withSocket(l.peer, func(fd int) { require.NoError(l.t, unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DETACH_FILTER, 0)) })
+		Control(l.peer, func(fd int) { require.NoError(l.t, unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DETACH_FILTER, 0)) })
 	}
 }
 

@@ -4,6 +4,6 @@ package sockets
 
 import "net"
 
-func sendQueueBytes(uintptr) int                     { return 0 }
+func sendQueueBytes(int) int                         { return 0 }
 func sendStateOf(net.Conn) (s sendState, known bool) { return s, false }
 func setResetOnClose(net.Conn, bool)                 {}
