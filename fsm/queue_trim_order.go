@@ -13,6 +13,9 @@ import (
 // skipped. So the cost per second does not grow with the fleet.
 const sessionsPerPlanPause = 2000
 
+// scansPerSession is how many subscriptions without a backlog cost as much to pass as one session costs to measure.
+const scansPerSession = 4
+
 // ownerBacklog is what a tenant, or the park, has queued.
 type ownerBacklog struct {
 	sessions     []*sess // those with a backlog that may be trimmed
@@ -22,7 +25,7 @@ type ownerBacklog struct {
 
 // findBacklogs returns the backlogs by tenant, with those of the park under "", and plans which queues are full. It
 // returns nil if no limit can have been reached, or if they were measured recently.
-func (p *trimPlanner) findBacklogs() (map[string]*ownerBacklog, error) {
+func (p *trimPlanner) findBacklogs() map[string]*ownerBacklog {
 	t, v := p.t, p.v.visible
 	limits, totals := protectedLimits(p.limits, v.tenants.List()), [2]uint64{p.limits.TotalMessages, p.limits.TotalBytes}
 	isNear, hasGrown := v.tenants.Any() || len(v.fullQueues) > 0, false
@@ -31,12 +34,16 @@ func (p *trimPlanner) findBacklogs() (map[string]*ownerBacklog, error) {
 		hasGrown = hasGrown || stored > t.storedThen[unit]+totals[unit]/64
 	}
 	if t.pause = max(t.pause-1, -1); !isNear || !hasGrown && (t.pause >= 0 || t.measuredAt == p.v.pos) {
-		return nil, nil
+		return nil
 	}
+	scanned := 0
 	t.store.mu.Lock()
-	sessions := p.st.backloggedSessions(t.pauseLock)
+	sessions := p.st.backloggedSessions(func(subs int) {
+		scanned += subs
+		t.pauseLock(subs)
+	})
 	t.store.mu.Unlock()
-	p.examined += len(sessions)
+	p.examined += max(len(sessions), scanned/scansPerSession)
 	owners := map[string]*ownerBacklog{}
 	for name := range limits {
 		owners[name] = new(ownerBacklog)
@@ -48,7 +55,8 @@ func (p *trimPlanner) findBacklogs() (map[string]*ownerBacklog, error) {
 		}
 		owners[name].add(v, s)
 	}
-	return owners, p.planFullQueues(owners, limits)
+	p.planFullQueues(owners, limits)
+	return owners
 }
 
 // add lists the backlogs of s. A member of a share group can have both kinds.
@@ -79,42 +87,30 @@ type sharedLimit struct {
 
 // planExcess plans the next trims that bring the owners' queues below a limit. Sessions that nobody can resume go first.
 // Then the owner whose sessions hold the most loses the oldest messages of its largest ones, until another holds more.
-func (p *trimPlanner) planExcess(owners map[string]*ownerBacklog, l sharedLimit) ([]*logpb.Trim, error) {
+func (p *trimPlanner) planExcess(owners map[string]*ownerBacklog, l sharedLimit) (out []*logpb.Trim) {
 	var protected []protectedBacklog
 	for _, o := range owners {
 		protected = append(protected, o.protected...)
 	}
-	index, held, err := p.indexProtected(protected, l.unit)
-	if err != nil {
-		return nil, err
-	}
+	index, held := p.indexProtected(protected, l.unit)
 	target := trimTarget(l.limit)
-	all, err := p.measureOwners(owners, index, l.used-min(l.used, held))
-	if err != nil || all.size+held <= target {
-		return nil, err
+	all := p.measureOwners(owners, index, l.used-min(l.used, held))
+	if all.size+held <= target {
+		return nil
 	}
-	var first []*logpb.Trim
 	// The second step cannot wait for the next Plan, because abandoned sessions may keep getting messages.
 	if abandoned := p.takeAbandoned(owners); len(abandoned) > 0 {
-		gone, err := p.measureBacklogs(abandoned, l.unit, index)
-		if err != nil {
-			return nil, err
-		}
-		if first, err = p.planAbandoned(abandoned, l.reason); err != nil {
-			return nil, err
-		}
-		if all, err = p.measureOwners(owners, index, all.size-min(all.size, gone.size)); err != nil {
-			return nil, err
-		}
+		gone := p.measureBacklogs(abandoned, l.unit, index)
+		out = p.planAbandoned(abandoned, l.reason)
+		all = p.measureOwners(owners, index, all.size-min(all.size, gone.size))
 	}
 	keep := max(target-min(target, held), sessionReserve(l.limit))
 	if all.size <= keep+keep/64 {
-		return first, nil
+		return out
 	}
 	// Cutting at least an eighth lets equally large owners take turns.
 	turn := max(all.largest.size-all.second, (all.largest.size+7)/8)
-	trims, err := p.planLargest(all.largest, min(all.size-keep, turn), l)
-	return append(first, trims...), err
+	return append(out, p.planLargest(all.largest, min(all.size-keep, turn), l)...)
 }
 
 // ownerSizes is what the sessions of some owners hold, and no protected queue does.
@@ -126,13 +122,13 @@ type ownerSizes struct {
 
 // measureOwners measures the owners' sessions, which are known to hold at most a given size. The result is empty if it
 // must wait for better estimates.
-func (p *trimPlanner) measureOwners(owners map[string]*ownerBacklog, index *protectedIndex, most uint64) (all ownerSizes, _ error) {
+func (p *trimPlanner) measureOwners(owners map[string]*ownerBacklog, index *protectedIndex, most uint64) (all ownerSizes) {
 	isComplete := true
 	for _, name := range sortedKeys(owners) {
-		b, err := p.measureBacklogs(owners[name].sessions, index.unit, index)
-		if err != nil || b.isUnsure && len(owners) == 1 { // Otherwise one tenant could keep all from being trimmed.
+		b := p.measureBacklogs(owners[name].sessions, index.unit, index)
+		if b.isUnsure && len(owners) == 1 { // Otherwise one tenant could keep all from being trimmed.
 			p.isUnsettled = true
-			return ownerSizes{}, err
+			return ownerSizes{}
 		}
 		isComplete = isComplete && b.isComplete
 		if all.size, all.second = all.size+b.size, max(all.second, min(b.size, all.largest.size)); b.size > all.largest.size {
@@ -143,7 +139,7 @@ func (p *trimPlanner) measureOwners(owners map[string]*ownerBacklog, index *prot
 	if !isComplete || all.size > most {
 		all.size = most
 	}
-	return all, nil
+	return all
 }
 
 // takeAbandoned removes from owners the sessions that nobody can resume, and returns them. Such a session is offline, its
@@ -174,25 +170,10 @@ func (p *trimPlanner) takeAbandoned(owners map[string]*ownerBacklog) []*sess {
 }
 
 // planAbandoned plans to empty the queues of sessions. The next Plan continues if they are many.
-func (p *trimPlanner) planAbandoned(sessions []*sess, reason uint32) (out []*logpb.Trim, _ error) {
+func (p *trimPlanner) planAbandoned(sessions []*sess, reason uint32) (out []*logpb.Trim) {
 	for _, s := range sessions[:min(len(sessions), maxPlanSessions)] {
-		q := sessionBacklog{s: s, subs: s.subsForTrim()}
-		if _, err := p.measureSession(&q, 0, nil, map[*filter]uint64{}); err != nil {
-			return nil, err
-		}
-		p.t.dropped[s.client], p.t.abandoned[s.client] = q.size, true
-		cut := &logpb.SessionTrim{Client: s.client, Incarnation: s.incarnation, To: uint64(p.v.pos)}
-		out = appendTrim(out, cut, reason, q.size)
+		lost := p.totalsBetween(withoutShared(s.subList()), s.cursorPos(), p.v.pos)[0]
+		out, p.t.abandoned[s.client] = p.appendTrim(out, s, p.v.pos, reason, lost, lost), true
 	}
-	return out, nil
-}
-
-// appendTrim adds the trim of a session to the last command of out, or to a new one if that is full.
-func appendTrim(out []*logpb.Trim, cut *logpb.SessionTrim, reason uint32, dropped uint64) []*logpb.Trim {
-	if len(out) == 0 || len(out[len(out)-1].Sessions) == maxTrimSessions {
-		out = append(out, &logpb.Trim{Reason: reason})
-	}
-	last := out[len(out)-1]
-	last.Sessions, last.Dropped = append(last.Sessions, cut), last.Dropped+dropped
 	return out
 }

@@ -30,60 +30,50 @@ type protectedIndex struct {
 }
 
 // indexProtected returns the index of measured backlogs, and their size with each message counted once.
-func (p *trimPlanner) indexProtected(list []protectedBacklog, unit int) (_ *protectedIndex, size uint64, _ error) {
+func (p *trimPlanner) indexProtected(list []protectedBacklog, unit int) (_ *protectedIndex, size uint64) {
 	x := &protectedIndex{p: p, unit: unit, after: map[uint64]session.Pos{}, oldest: p.v.pos, parts: map[*filter]float64{}}
 	slices.SortFunc(list, func(a, b protectedBacklog) int {
 		return cmp.Or(cmp.Compare(b.size[unit], a.size[unit]), cmp.Compare(a.sub.filter.id, b.sub.filter.id))
 	})
 	for _, b := range list {
 		from := max(b.s.cursorPos(), b.sub.since)
-		part, err := x.unheldPart(b.sub, from)
-		if err != nil {
-			return nil, 0, err
-		}
-		size += uint64(part * float64(b.size[unit]))
+		size += uint64(x.unheldPart(b.sub, from) * float64(b.size[unit]))
 		x.after[b.sub.filter.id], x.oldest = from, min(x.oldest, from)
 	}
 	x.parts, x.cost = map[*filter]float64{}, 0 // The sessions get a sample of their own.
-	return x, size, nil
+	return x, size
 }
 
 // unheldPart estimates which part, from 0 to 1, of the backlog of n after a position no protected queue holds. The
 // caller asks for the largest backlogs first. Once the reads are used up, the others are taken to be like the last one.
-func (x *protectedIndex) unheldPart(n *sub, from session.Pos) (float64, error) {
+func (x *protectedIndex) unheldPart(n *sub, from session.Pos) float64 {
 	if x == nil {
-		return 1, nil
+		return 1
 	}
 	subs, lo, end := []*sub{n}, max(from, x.oldest), min(session.Pos(n.filter.lastPos.Load()), x.p.v.pos)
 	switch part, known := x.parts[n.filter]; {
 	case end <= lo:
-		return 1, nil
+		return 1
 	case known:
-		return part, nil
+		return part
 	case x.cost >= maxSampleCost:
-		return x.last, nil
+		return x.last
 	}
-	first, err := x.p.totalsAt(subs, from)
-	if err != nil {
-		return 0, err
-	}
-	passed, err := x.p.totalsAt(subs, lo)
-	held := 0.0
-	for left := session.Pos(sampleRanges); left > 0 && err == nil; left-- {
-		hi, before, part := lo+(end-lo)/left, passed[x.unit], 0.0
-		if passed, err = x.p.totalsAt(subs, hi); err == nil && passed[x.unit] > before {
-			part, err = x.sampleHeld(n.filter, lo, hi)
-			held += part * float64(passed[x.unit]-before)
+	first, passed, held := x.p.totalsAt(subs, from)[x.unit], x.p.totalsAt(subs, lo)[x.unit], 0.0
+	for left := session.Pos(sampleRanges); left > 0; left-- {
+		hi, before := lo+(end-lo)/left, passed
+		if passed = x.p.totalsAt(subs, hi)[x.unit]; passed > before {
+			held += x.sampleHeld(n.filter, lo, hi) * float64(passed-before)
 		}
 		lo = hi
 	}
-	x.last = max(1-held/max(float64(passed[x.unit])-float64(first[x.unit]), 1), 0)
+	x.last = max(1-held/max(float64(passed)-float64(first), 1), 0)
 	x.parts[n.filter] = x.last
-	return x.last, err
+	return x.last
 }
 
 // sampleHeld returns which part of the first messages on f after lo, and up to hi, a protected queue holds.
-func (x *protectedIndex) sampleHeld(f *filter, lo, hi session.Pos) (float64, error) {
+func (x *protectedIndex) sampleHeld(f *filter, lo, hi session.Pos) float64 {
 	var count, held, all uint64
 	err := eachPosting(x.p.v.snap, f.id, lo, func(at session.Pos, tally []byte) (more bool, err error) {
 		if at > hi {
@@ -109,7 +99,8 @@ func (x *protectedIndex) sampleHeld(f *filter, lo, hi session.Pos) (float64, err
 		count++
 		return count < sampleRun && x.cost < maxSampleCost, err
 	})
+	x.p.fail(err)
 	x.cost += count
 	x.p.examined += int(count)
-	return float64(held) / float64(max(all, 1)), err
+	return float64(held) / float64(max(all, 1))
 }

@@ -101,8 +101,15 @@ func (t *Trimmer) Plan(now int64) ([]*logpb.Trim, error) {
 	if messages, bytes, known := t.store.Stored(); known {
 		p.stored = [2]uint64{uint64(max(messages, 0)), uint64(max(bytes, 0))}
 	}
-	out, err := p.plan(found)
-	return out, errors.Join(err, p.close(), v.Close())
+	out := p.plan(found)
+	if p.it != nil {
+		p.fail(p.it.Close())
+	}
+	if p.fail(v.Close()); p.err != nil {
+		t.measuredAt, t.pause = 0, 0 // The next Plan measures again.
+		return nil, p.err
+	}
+	return out, nil
 }
 
 // Propose passes the commands of the last Plan to propose, which waits for each, and ends at the first trim that fails. It
@@ -134,6 +141,8 @@ type trimPlanner struct {
 	limits    Limits
 	it        *pebble.Iterator // over postings; opened on first use
 	seeksLeft int
+	// err is the first error in reading the store. A failed read yields zeros, and Plan discards what follows from them.
+	err error
 	// trimPos caches the position to trim to, which is the same for all sessions that have only this filter.
 	trimPos map[*filter]session.Pos
 	stored  [2]uint64 // as Store.Stored, or zero while that is not known
@@ -143,45 +152,45 @@ type trimPlanner struct {
 	rooms       []ProtectedRoom
 }
 
-func (p *trimPlanner) close() error {
-	if p.it == nil {
-		return nil
-	}
-	return p.it.Close()
-}
+// fail notes err unless it is nil.
+func (p *trimPlanner) fail(err error) { p.err = cmp.Or(p.err, err) }
 
 // plan returns the trims for age, or else for the cluster-wide limits, or else for connectors, sessions and tenants.
-func (p *trimPlanner) plan(found []sessionBacklog) ([]*logpb.Trim, error) {
+func (p *trimPlanner) plan(found []sessionBacklog) []*logpb.Trim {
 	if c := p.v.visible.stored; c != p.t.counts {
 		// The state was replaced, so everything remembered about the old one is invalid.
 		*p.t = Trimmer{OnlyStoredUsers: p.t.OnlyStoredUsers, store: p.t.store, counts: c, dropped: p.t.dropped, abandoned: p.t.abandoned}
 	}
-	owners, err := p.findBacklogs()
-	if err != nil {
-		return nil, err
+	owners := p.findBacklogs()
+	if trims := p.planExpired(); len(trims) > 0 {
+		return trims
 	}
-	if trims, err := p.planExpired(); len(trims) > 0 || err != nil {
-		return trims, err
-	}
-	if owners != nil {
-		if trims, err := p.planTotalLimits(owners); len(trims) > 0 || err != nil {
-			return trims, err
-		}
+	if trims := p.planTotalLimits(owners); len(trims) > 0 {
+		return trims
 	}
 	p.seeksLeft = maxPlanSeeks
-	own, err := p.planConnectorLimits()
-	if err != nil {
-		return nil, err
+	trims := slices.Concat(p.planConnectorLimits(), p.planSessionLimits(found))
+	if owners == nil {
+		return trims
 	}
-	trims, err := p.planSessionLimits(found)
-	if err != nil || owners == nil {
-		return slices.Concat(own, trims), err
-	}
-	quotas, err := p.planTenantQuotas(owners)
-	if len(quotas) == 0 && err == nil && !p.isUnsettled {
+	quotas := p.planTenantQuotas(owners)
+	if len(quotas) == 0 && !p.isUnsettled {
 		p.t.measuredAt, p.t.storedThen, p.t.pause = p.v.pos, p.stored, p.examined/sessionsPerPlanPause
 	}
-	return slices.Concat(own, trims, quotas), err
+	return append(trims, quotas...)
+}
+
+// appendTrim adds the trim of s up to a position to a command of out with that reason, or else to a new one. s loses
+// lost messages. counted is fewer if other sessions in out lose the same ones.
+func (p *trimPlanner) appendTrim(out []*logpb.Trim, s *sess, to session.Pos, reason uint32, lost, counted uint64) []*logpb.Trim {
+	i := slices.IndexFunc(out, func(t *logpb.Trim) bool { return t.Reason == reason && len(t.Sessions) < maxTrimSessions })
+	if i < 0 {
+		i, out = len(out), append(out, &logpb.Trim{Reason: reason})
+	}
+	out[i].Sessions = append(out[i].Sessions, &logpb.SessionTrim{Client: s.client, Incarnation: s.incarnation, To: uint64(to)})
+	out[i].Dropped += counted
+	p.t.dropped[s.client] = lost
+	return out
 }
 
 // trimTarget returns a size slightly below limit, so that the next message does not cause another trim.
@@ -208,83 +217,62 @@ func latestTotals(list []*sub) (sum [2]uint64) {
 }
 
 // planSessionLimits measures the candidates' queues in the given order, and groups their trims into commands.
-func (p *trimPlanner) planSessionLimits(found []sessionBacklog) ([]*logpb.Trim, error) {
+func (p *trimPlanner) planSessionLimits(found []sessionBacklog) (out []*logpb.Trim) {
 	limit := [2]uint64{p.limits.MaxMessages, p.limits.MaxBytes}
-	var out []*logpb.Trim
-	items := map[uint32]*logpb.Trim{}
-	trimmed := 0
 	for _, o := range found {
-		if p.seeksLeft <= 0 || trimmed == maxPlanSessions {
+		if p.seeksLeft <= 0 || len(p.t.dropped) >= maxPlanSessions {
 			break
 		}
 		all := o.s.subsForTrim()
-		o.subs = all
+		subs := all
 		if p.v.visible.level >= levelV040 && !o.s.isGroupQueue() {
 			// A member's window limits its shared messages. Their totals would also count those that it has
 			// acknowledged out of order, and so drop a slow job that enough others have passed.
-			o.subs = slices.DeleteFunc(slices.Clone(o.subs), (*sub).isShared)
+			subs = withoutShared(all)
 		}
-		st, reason, dropped, err := p.planSessionTrim(o, limit)
-		if err == nil && len(o.subs) < len(all) {
+		if out = p.planSessionTrim(out, o.s, subs, limit); len(subs) < len(all) {
 			// The estimate covers all subscriptions, so the session would otherwise stay a candidate.
-			o.s.trimCache.sum, err = p.totalsAt(all, o.s.cursorPos())
+			o.s.trimCache.sum = p.totalsAt(all, o.s.cursorPos())
 		}
-		if err != nil {
-			return nil, err
-		}
-		if st == nil {
-			continue
-		}
-		trimmed++
-		item := items[reason]
-		if item == nil || len(item.Sessions) == maxTrimSessions {
-			item = &logpb.Trim{Reason: reason}
-			items[reason] = item
-			out = append(out, item)
-		}
-		item.Sessions = append(item.Sessions, st)
-		item.Dropped += dropped
-		p.t.dropped[st.Client] = dropped
 	}
-	return out, nil
+	return out
 }
 
-// planSessionTrim returns the trim that brings one session below limit (messages, bytes), or nil if it is within.
-func (p *trimPlanner) planSessionTrim(o sessionBacklog, limit [2]uint64) (_ *logpb.SessionTrim, reason uint32, dropped uint64, _ error) {
-	from := o.s.cursorPos()
-	newest := latestTotals(o.subs)
-	begin, err := p.totalsAt(o.subs, from)
-	if err != nil {
-		return nil, 0, 0, err
-	}
-	o.s.trimCache.sum = begin
-	switch {
-	case newest[0]-min(begin[0], newest[0]) > limit[0]:
+func withoutShared(subs []*sub) []*sub { return slices.DeleteFunc(slices.Clone(subs), (*sub).isShared) }
+
+// planSessionTrim appends to out the trim that brings the queue of s on subs below limit, unless it is within.
+func (p *trimPlanner) planSessionTrim(out []*logpb.Trim, s *sess, subs []*sub, limit [2]uint64) []*logpb.Trim {
+	from, newest := s.cursorPos(), latestTotals(subs)
+	begin := p.totalsAt(subs, from)
+	s.trimCache.sum = begin
+	var reason uint32
+	switch queued := subtractTotals(newest, begin); {
+	case queued[0] > limit[0]:
 		reason = TrimMessages
-	case newest[1]-min(begin[1], newest[1]) > limit[1]:
+	case queued[1] > limit[1]:
 		reason = TrimBytes
 	default:
-		return nil, 0, 0, nil
+		return out
 	}
-	f := soleQueueFilter(o.subs)
+	f := soleQueueFilter(subs)
 	to, known := p.trimPos[f]
 	if !known || f == nil {
-		enough := func(at session.Pos) (bool, error) {
-			sum, err := p.totalsAt(o.subs, at)
-			return newest[0]-min(sum[0], newest[0]) <= messageTarget(limit[0]) && newest[1]-min(sum[1], newest[1]) <= trimTarget(limit[1]), err
-		}
-		if to, err = bisect(from, p.v.pos, enough); err != nil {
-			return nil, 0, 0, err
-		}
-		if f != nil {
-			p.trimPos[f] = to
-		}
+		to = bisect(from, p.v.pos, func(at session.Pos) bool {
+			left := subtractTotals(newest, p.totalsAt(subs, at))
+			return left[0] <= messageTarget(limit[0]) && left[1] <= trimTarget(limit[1])
+		})
+		p.trimPos[f] = to
 	}
 	if to <= from {
-		return nil, 0, 0, nil
+		return out
 	}
-	end, err := p.totalsAt(o.subs, to)
-	return &logpb.SessionTrim{Client: o.s.client, Incarnation: o.s.incarnation, To: uint64(to)}, reason, end[0] - begin[0], err
+	lost := subtractTotals(p.totalsAt(subs, to), begin)[0]
+	return p.appendTrim(out, s, to, reason, lost, lost)
+}
+
+// subtractTotals returns what was queued between two running totals, or zeros if begin is the later one.
+func subtractTotals(end, begin [2]uint64) [2]uint64 {
+	return [2]uint64{end[0] - min(end[0], begin[0]), end[1] - min(end[1], begin[1])}
 }
 
 // soleQueueFilter returns the filter of the only subscription that has a queue, or nil unless there is just one.
@@ -302,25 +290,20 @@ func soleQueueFilter(subs []*sub) (f *filter) {
 }
 
 // bisect returns the first position after lo for which enough holds, or hi if there is none before hi.
-func bisect(lo, hi session.Pos, enough func(session.Pos) (bool, error)) (session.Pos, error) {
+func bisect(lo, hi session.Pos, enough func(session.Pos) bool) session.Pos {
 	for lo+1 < hi {
-		mid := lo + (hi-lo)/2
-		ok, err := enough(mid)
-		if err != nil {
-			return 0, err
-		}
-		if ok {
+		if mid := lo + (hi-lo)/2; enough(mid) {
 			hi = mid
 		} else {
 			lo = mid
 		}
 	}
-	return hi, nil
+	return hi
 }
 
 // totalsAt sums the running totals (messages, bytes) that the subscriptions' filters had at a position, or at
 // the start of the subscription if that is later.
-func (p *trimPlanner) totalsAt(subs []*sub, at session.Pos) (sum [2]uint64, err error) {
+func (p *trimPlanner) totalsAt(subs []*sub, at session.Pos) (sum [2]uint64) {
 	for _, n := range subs {
 		if !n.hasQueue() {
 			continue
@@ -328,15 +311,19 @@ func (p *trimPlanner) totalsAt(subs []*sub, at session.Pos) (sum [2]uint64, err 
 		// Load the totals before lastPos, so that a message that arrives in between is not counted.
 		number, bytes := n.filter.posted.Load(), n.filter.bytes.Load()
 		if from := max(at, n.since); session.Pos(n.filter.lastPos.Load()) > from {
+			var err error
 			number, bytes, err = p.filterTotalsAt(n.filter, from, number, bytes)
-			if err != nil {
-				return sum, err
-			}
+			p.fail(err)
 		}
 		sum[0] += number
 		sum[1] += bytes
 	}
-	return sum, nil
+	return sum
+}
+
+// totalsBetween returns the messages and bytes that were queued for subs after one position, and up to another.
+func (p *trimPlanner) totalsBetween(subs []*sub, from, to session.Pos) [2]uint64 {
+	return subtractTotals(p.totalsAt(subs, to), p.totalsAt(subs, from))
 }
 
 // postingsOf returns p.it, limited to the postings of f. Without bounds, a seek would step over the deleted postings of
@@ -382,8 +369,7 @@ func (p *trimPlanner) filterTotalsAt(f *filter, at session.Pos, newest, newestBy
 }
 
 // planConnectorLimits plans the trims for each connector's own limits, on its queue and its refused messages.
-func (p *trimPlanner) planConnectorLimits() ([]*logpb.Trim, error) {
-	var out []*logpb.Trim
+func (p *trimPlanner) planConnectorLimits() (out []*logpb.Trim) {
 	for _, name := range sortedKeys(p.v.visible.connectors) {
 		put := p.v.visible.connectors[name].Put
 		if put.MaxMessages == 0 && put.MaxBytes == 0 {
@@ -395,18 +381,10 @@ func (p *trimPlanner) planConnectorLimits() ([]*logpb.Trim, error) {
 			if s == nil {
 				continue
 			}
-			subs := slices.DeleteFunc(slices.Clone(s.subList()), s.isRoute)
-			clear(p.trimPos) // cached for a different limit
-			cut, reason, dropped, err := p.planSessionTrim(sessionBacklog{s: s, subs: subs}, limit)
-			if s.trimCache = (queueStart{}); err != nil {
-				return nil, err
-			}
-			if cut != nil {
-				p.t.dropped[client] = dropped
-				out = append(out, &logpb.Trim{Reason: reason, Sessions: []*logpb.SessionTrim{cut}, Dropped: dropped})
-			}
+			out = p.planSessionTrim(out, s, slices.DeleteFunc(slices.Clone(s.subList()), s.isRoute), limit)
+			s.trimCache = queueStart{}
+			clear(p.trimPos) // It is valid only for this limit.
 		}
 	}
-	clear(p.trimPos)
-	return out, nil
+	return out
 }

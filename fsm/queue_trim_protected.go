@@ -2,9 +2,10 @@ package fsm
 
 import (
 	"cmp"
-	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 	"maps"
 	"slices"
+
+	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 )
 
 // This file measures the protected queues, those of connectors and share groups, and decides which are full.
@@ -56,20 +57,18 @@ func (t *visibleState) protectedQueueOf(s *sess, n *sub) string {
 }
 
 // measureProtected sets the size of each backlog, and returns their sum.
-func (p *trimPlanner) measureProtected(list []protectedBacklog) (sum [2]uint64, err error) {
+func (p *trimPlanner) measureProtected(list []protectedBacklog) (sum [2]uint64) {
 	for i, q := range list {
 		var b Backlog
 		it, err := p.postingsOf(q.sub.filter)
-		if err != nil {
-			return sum, err
+		if err == nil {
+			err = p.v.measureFilter(it, &b, q.s, q.sub.filter, max(q.s.cursorPos(), q.sub.since))
 		}
-		if err := p.v.measureFilter(it, &b, q.s, q.sub.filter, max(q.s.cursorPos(), q.sub.since)); err != nil {
-			return sum, err
-		}
+		p.fail(err)
 		list[i].size = [2]uint64{b.Messages, b.Bytes}
 		sum[0], sum[1] = sum[0]+b.Messages, sum[1]+b.Bytes
 	}
-	return sum, nil
+	return sum
 }
 
 // queueSizes has the sizes of protected queues, or of the tenants' parts of them.
@@ -117,7 +116,7 @@ func (s *Store) ProtectedRooms() []ProtectedRoom {
 
 // findFullQueues adds to full those of an owner's protected queues that must take no more, and notes its rooms. Tenants
 // may fill only three quarters of the park's room, so that they cannot make it refuse everybody.
-func (p *trimPlanner) findFullQueues(full FullQueues, owner string, o *ownerBacklog, limits [2]uint64) (err error) {
+func (p *trimPlanner) findFullQueues(full FullQueues, owner string, o *ownerBacklog, limits [2]uint64) {
 	queues, parts, whole := queueSizes{}, queueSizes{}, [2]uint64{p.limits.TotalMessages, p.limits.TotalBytes}
 	for _, b := range o.protected {
 		queues.add(fullEntry{b.queue, owner}, b.size[0], b.size[1])
@@ -133,9 +132,7 @@ func (p *trimPlanner) findFullQueues(full FullQueues, owner string, o *ownerBack
 			first -= limit / 4
 		}
 		if used > first/16 { // Below that, the overlap is not worth a sample.
-			if _, used, err = p.indexProtected(o.protected, unit); err != nil {
-				return err
-			}
+			_, used = p.indexProtected(o.protected, unit)
 		}
 		p.markFull(full, queues, unit, used, limit)
 		p.markFull(full, parts, unit, used, first)
@@ -144,7 +141,6 @@ func (p *trimPlanner) findFullQueues(full FullQueues, owner string, o *ownerBack
 		}
 	}
 	unlistEnded(full, o.protected)
-	return nil
 }
 
 // unlistEnded removes the share groups that have ended from full. They take room, but nothing joins them, and there can be
@@ -178,22 +174,19 @@ func (p *trimPlanner) markFull(full FullQueues, sizes queueSizes, unit int, used
 
 // planFullQueues plans the change of the FullQueues. Below LevelV070 there is none, because older nodes would not refuse
 // anything. Protected queues then grow until the disks are low.
-func (p *trimPlanner) planFullQueues(owners map[string]*ownerBacklog, limits map[string][2]uint64) error {
+func (p *trimPlanner) planFullQueues(owners map[string]*ownerBacklog, limits map[string][2]uint64) {
 	full := FullQueues{}
 	for name, o := range owners {
-		var err error
-		if o.protectedSum, err = p.measureProtected(o.protected); err != nil {
-			return err
-		}
+		o.protectedSum = p.measureProtected(o.protected)
 		if limit, exists := limits[name]; exists && p.v.visible.reached >= LevelV070 {
-			if err := p.findFullQueues(full, name, o, limit); err != nil {
-				return err
-			}
+			p.findFullQueues(full, name, o, limit)
 		}
+	}
+	if p.err != nil {
+		return
 	}
 	p.t.counts.rooms.Store(new(p.rooms))
 	if !maps.Equal(full, p.v.visible.fullQueues) {
 		p.t.fullChange, p.isUnsettled = full.command(), true
 	}
-	return nil
 }

@@ -29,21 +29,17 @@ func (s *Store) TenantOfQueue(client string) string {
 }
 
 // planTenantQuotas measures each tenant's queues, and plans the trims of those above their quota.
-func (p *trimPlanner) planTenantQuotas(owners map[string]*ownerBacklog) (out []*logpb.Trim, _ error) {
+func (p *trimPlanner) planTenantQuotas(owners map[string]*ownerBacklog) (out []*logpb.Trim) {
 	for _, tenant := range p.v.visible.tenants.List() {
 		o := owners[tenant.Name]
-		b, err := p.measureBacklogs(o.sessions, 1, nil)
-		if err != nil {
-			return nil, err
+		used := p.measureBacklogs(o.sessions, 1, nil).size + o.protectedSum[1]
+		if p.err != nil {
+			return nil // A wrong size would enter the tenant's usage statement.
 		}
-		l := sharedLimit{tenant.queueQuota(), b.size + o.protectedSum[1], 1, TrimTenantBytes}
-		if tenant.counts.queued.set(int64(l.used)); l.used > l.limit {
-			trims, err := p.planExcess(map[string]*ownerBacklog{tenant.Name: o}, l)
-			if err != nil {
-				return nil, err
-			}
-			out = append(out, trims...)
+		if tenant.counts.queued.set(int64(used)); used > tenant.queueQuota() {
+			l := sharedLimit{tenant.queueQuota(), used, 1, TrimTenantBytes}
+			out = append(out, p.planExcess(map[string]*ownerBacklog{tenant.Name: o}, l)...)
 		}
 	}
-	return out, nil
+	return out
 }

@@ -8,34 +8,32 @@ import (
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
-// planTotalLimits plans the trims for the cluster-wide limits.
-func (p *trimPlanner) planTotalLimits(owners map[string]*ownerBacklog) ([]*logpb.Trim, error) {
+// planTotalLimits plans the trims for the cluster-wide limits. owners is nil if they have not been measured.
+func (p *trimPlanner) planTotalLimits(owners map[string]*ownerBacklog) []*logpb.Trim {
 	for _, l := range []sharedLimit{
 		{p.limits.TotalMessages, p.stored[0], 0, TrimTotalMessages}, {p.limits.TotalBytes, p.stored[1], 1, TrimTotalBytes},
 	} {
-		if l.used <= l.limit {
+		if owners == nil || l.used <= l.limit {
 			continue
 		}
 		if p.t.counts.collectedIndex.Load() < p.t.counts.trimIndex.Load() && p.t.waitsLeft > 0 {
 			p.t.waitsLeft--
 			p.isUnsettled = true
-			return nil, nil
+			return nil
 		}
 		p.t.waitsLeft = maxCollectorWaits
-		if trims, err := p.planExcess(owners, l); len(trims) > 0 || err != nil {
-			return trims, err
+		if trims := p.planExcess(owners, l); len(trims) > 0 {
+			return trims
 		}
 	}
-	return nil, nil
+	return nil
 }
 
 // sessionBacklog is a session and the size of its backlog in messages or bytes, or its excess over its limits.
 type sessionBacklog struct {
 	s    *sess
-	subs []*sub
+	subs []*sub // those that are not shared, once it is measured
 	size uint64
-	// begin has the running totals of subs at the start of the backlog, once it is measured.
-	begin [2]uint64
 }
 
 func largestFirst(a, b sessionBacklog) int {
@@ -57,22 +55,21 @@ type sessionBacklogs struct {
 
 // measureBacklogs measures sessions in messages (unit 0) or bytes (unit 1), without what the queues of index hold, which
 // may be nil. Each call has its own seeks, so that one tenant cannot hide the backlog of the next.
-func (p *trimPlanner) measureBacklogs(sessions []*sess, unit int, index *protectedIndex) (b sessionBacklogs, _ error) {
+func (p *trimPlanner) measureBacklogs(sessions []*sess, unit int, index *protectedIndex) (b sessionBacklogs) {
+	// This is an upper bound, and exact once s has been measured.
+	estimate := func(s *sess) uint64 {
+		newest := latestTotals(s.subsForTrim())
+		return subtractTotals(newest, s.trimCache.sum)[unit]
+	}
 	var todo []sessionBacklog
 	for _, s := range sessions {
-		list := s.subsForTrim()
-		newest := latestTotals(list)[unit]
-		todo = append(todo, sessionBacklog{s: s, subs: list, size: newest - min(newest, s.trimCache.sum[unit])})
+		todo = append(todo, sessionBacklog{s: s, size: estimate(s)})
 	}
 	slices.SortFunc(todo, largestFirst)
 	byFilter, longest, largest := map[*filter]backlogSet{}, map[*filter]uint64{}, uint64(0)
 	for p.seeksLeft = maxPlanSeeks; len(todo) > 0 && p.seeksLeft > 0; todo = todo[1:] {
-		q := todo[0]
-		most, err := p.measureSession(&q, unit, index, longest)
-		if err != nil {
-			return b, err
-		}
-		if largest = max(largest, latestTotals(q.subs)[unit]-q.begin[unit]); most != nil {
+		q, most := p.measureSession(todo[0].s, unit, index, longest)
+		if largest = max(largest, estimate(q.s)); most != nil {
 			byFilter[most] = append(byFilter[most], q)
 		}
 	}
@@ -86,37 +83,28 @@ func (p *trimPlanner) measureBacklogs(sessions []*sess, unit int, index *protect
 	}
 	p.seeksLeft = maxPlanSeeks
 	b.isComplete, b.isUnsure = len(todo) == 0, len(todo) > 0 && todo[0].size/2 > largest
-	return b, nil
+	return b
 }
 
-// measureSession sets q.size as measureBacklogs describes, and returns the filter with most of it. It removes the shared
-// subscriptions from q, and notes in longest the longest backlog on each filter.
-func (p *trimPlanner) measureSession(q *sessionBacklog, unit int, index *protectedIndex, longest map[*filter]uint64) (most *filter, _ error) {
+// measureSession measures s as measureBacklogs describes, and returns the filter with most of its backlog. It notes in
+// longest the longest backlog on each filter.
+func (p *trimPlanner) measureSession(s *sess, unit int, index *protectedIndex, longest map[*filter]uint64) (q sessionBacklog, most *filter) {
 	var largest uint64
-	all, from, start := q.subs, q.s.cursorPos(), [2]uint64{}
-	q.size, q.subs = 0, nil
+	all, from, start := s.subsForTrim(), s.cursorPos(), [2]uint64{}
 	for i, n := range all {
-		newest := latestTotals(all[i : i+1])[unit]
-		passed, err := p.totalsAt(all[i:i+1], from)
-		if err != nil {
-			return nil, err
-		}
+		newest, passed := latestTotals(all[i:i+1]), p.totalsAt(all[i:i+1], from)
 		if start[0], start[1] = start[0]+passed[0], start[1]+passed[1]; n.isShared() {
 			continue
 		}
-		part, err := index.unheldPart(n, max(from, n.since))
-		if err != nil {
-			return nil, err
-		}
-		size := uint64(part * float64(newest-min(newest, passed[unit])))
+		size := uint64(index.unheldPart(n, max(from, n.since)) * float64(subtractTotals(newest, passed)[unit]))
 		longest[n.filter] = max(longest[n.filter], size)
 		if q.size += size; size > largest {
 			most, largest = n.filter, size
 		}
-		q.subs, q.begin = append(q.subs, n), [2]uint64{q.begin[0] + passed[0], q.begin[1] + passed[1]}
+		q.subs = append(q.subs, n)
 	}
-	q.s.trimCache.sum = start
-	return most, nil
+	q.s, s.trimCache.sum = s, start
+	return q, most
 }
 
 // findBacklogCap returns the common size to which the largest backlogs must be trimmed to free excess.
@@ -136,9 +124,9 @@ func (b sessionBacklogs) findBacklogCap(excess uint64) uint64 {
 }
 
 // planLargest plans to free excess from the largest backlogs of b. The next Plan continues if they are many.
-func (p *trimPlanner) planLargest(b sessionBacklogs, excess uint64, l sharedLimit) (out []*logpb.Trim, err error) {
+func (p *trimPlanner) planLargest(b sessionBacklogs, excess uint64, l sharedLimit) (out []*logpb.Trim) {
 	if len(b.sets) == 0 {
-		return nil, nil
+		return nil
 	}
 	maxSize := b.findBacklogCap(excess)
 	for _, h := range b.sets[:min(len(b.sets), maxPlanSessions)] {
@@ -147,58 +135,37 @@ func (p *trimPlanner) planLargest(b sessionBacklogs, excess uint64, l sharedLimi
 			break
 		}
 		var freed uint64
-		if out, freed, err = p.planSet(out, h, maxSize, excess, l); err != nil {
-			return nil, err
-		}
+		out, freed = p.planSet(out, h, maxSize, excess, l)
 		excess -= min(excess, freed)
 	}
-	return out, nil
+	return out
 }
 
 // planSet appends to out the trims that bring the sessions of h to maxSize, and returns how much that frees. It stops early
 // if what they do not share with the first one adds up to excess.
-func (p *trimPlanner) planSet(out []*logpb.Trim, h backlogSet, maxSize, excess uint64, l sharedLimit) ([]*logpb.Trim, uint64, error) {
-	to, err := p.findTrimPos(h, h[0].size-maxSize, l.unit)
-	if err != nil {
-		return nil, 0, err
-	}
-	var freed, ofFirst uint64
-	counted := map[*filter]bool{}
+func (p *trimPlanner) planSet(out []*logpb.Trim, h backlogSet, maxSize, excess uint64, l sharedLimit) (_ []*logpb.Trim, freed uint64) {
+	to := p.findTrimPos(h, h[0].size-maxSize, l.unit)
+	var ofFirst uint64
+	isCounted := map[*filter]bool{}
 	for i, q := range h {
 		if q.size <= maxSize || freed-ofFirst >= excess {
 			break
 		}
-		end, err := p.totalsAt(q.subs, to)
-		if err != nil {
-			return nil, 0, err
-		}
-		if end[0] <= q.begin[0] {
-			continue
-		}
-		own, err := p.totalsBetween(slices.DeleteFunc(slices.Clone(q.subs), func(n *sub) bool { return counted[n.filter] }), q.s.cursorPos(), to)
-		if err != nil {
-			return nil, 0, err
-		}
+		var lost, counted uint64
 		for _, n := range q.subs {
-			counted[n.filter] = true
+			part := p.totalsBetween([]*sub{n}, q.s.cursorPos(), to)
+			if lost += part[0]; part[0] > 0 && !isCounted[n.filter] {
+				counted, freed, isCounted[n.filter] = counted+part[0], freed+part[l.unit], true
+			}
 		}
-		if freed += own[l.unit]; i == 0 {
+		if i == 0 {
 			ofFirst = freed
 		}
-		p.t.dropped[q.s.client] = end[0] - q.begin[0]
-		out = appendTrim(out, &logpb.SessionTrim{Client: q.s.client, Incarnation: q.s.incarnation, To: uint64(to)}, l.reason, own[0])
+		if lost > 0 {
+			out = p.appendTrim(out, q.s, to, l.reason, lost, counted)
+		}
 	}
-	return out, freed, nil
-}
-
-// totalsBetween returns the messages and bytes that were queued for subs after one position, and up to another.
-func (p *trimPlanner) totalsBetween(subs []*sub, from, to session.Pos) ([2]uint64, error) {
-	begin, err := p.totalsAt(subs, from)
-	if err != nil {
-		return [2]uint64{}, err
-	}
-	end, err := p.totalsAt(subs, to)
-	return [2]uint64{end[0] - min(end[0], begin[0]), end[1] - min(end[1], begin[1])}, err
+	return out, freed
 }
 
 // maxSetFilters is the number of filters at which findTrimPos stops adding those of further sessions.
@@ -206,7 +173,7 @@ const maxSetFilters = 32
 
 // findTrimPos returns the position up to which the sessions in h must be trimmed to free amount messages
 // (unit 0) or bytes (unit 1).
-func (p *trimPlanner) findTrimPos(h backlogSet, amount uint64, unit int) (session.Pos, error) {
+func (p *trimPlanner) findTrimPos(h backlogSet, amount uint64, unit int) session.Pos {
 	subs, from := slices.Clone(h[0].subs), h[0].s.cursorPos()
 	for _, q := range h[1:] {
 		for _, n := range q.subs {
@@ -215,14 +182,8 @@ func (p *trimPlanner) findTrimPos(h backlogSet, amount uint64, unit int) (sessio
 			}
 		}
 	}
-	begin, err := p.totalsAt(subs, from)
-	if err != nil {
-		return 0, err
-	}
-	return bisect(from, p.v.pos, func(at session.Pos) (bool, error) {
-		end, err := p.totalsAt(subs, at)
-		return end[unit] >= begin[unit]+amount, err
-	})
+	end := p.totalsAt(subs, from)[unit] + amount
+	return bisect(from, p.v.pos, func(at session.Pos) bool { return p.totalsAt(subs, at)[unit] >= end })
 }
 
 // eachMessage calls f for the stored messages from a position on, in order, until f returns false.
@@ -238,7 +199,7 @@ func (p *trimPlanner) eachMessage(from session.Pos, f func(session.Pos, messageS
 }
 
 // planExpired plans one trim of all sessions for the oldest stored messages, if they are too old or expired.
-func (p *trimPlanner) planExpired() ([]*logpb.Trim, error) {
+func (p *trimPlanner) planExpired() []*logpb.Trim {
 	age := p.limits.MaxAge.Milliseconds()
 	now := p.now
 	trim := &logpb.Trim{Reason: TrimAge}
@@ -265,12 +226,12 @@ func (p *trimPlanner) planExpired() ([]*logpb.Trim, error) {
 		}
 		return late && trim.Dropped < maxPlanMessages
 	})
-	if err != nil {
-		return nil, err
+	if p.fail(err); p.err != nil {
+		return nil
 	}
 	if p.t.oldest = oldest; !overdue && expired < minExpired {
-		return nil, nil
+		return nil
 	}
 	p.t.allUpTo = session.Pos(trim.All)
-	return []*logpb.Trim{trim}, nil
+	return []*logpb.Trim{trim}
 }

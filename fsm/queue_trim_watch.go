@@ -98,7 +98,7 @@ func (t *Trimmer) findCandidates() (st *state, found []sessionBacklog) {
 		}
 		s.postponed = 0
 		if excess := s.estimateExcess(limit); excess > 0 {
-			found = append(found, sessionBacklog{s: s, subs: s.subList(), size: excess})
+			found = append(found, sessionBacklog{s: s, size: excess})
 			st.watch.markDue(s)
 		}
 		t.pauseLock(1 + subs)
