@@ -46,6 +46,7 @@ type State interface {
 	Cursor(client string) session.Pos
 	EachSession(yield func(fsm.SessionBrief) bool)
 	EditLoses(put *logpb.ConnectorPut) bool
+	FullQueues() fsm.FullQueues
 	Holder(client string) fsm.Holder
 	Limits() fsm.Limits
 	Moments(positions []session.Pos) (map[session.Pos]int64, error)

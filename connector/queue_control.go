@@ -69,7 +69,7 @@ func (m *Manager) SkipStep(rec *logpb.Connector, limit int, upTo session.Pos) (s
 		if m.specOf(rec).MQTT != nil {
 			one.QoS = min(one.QoS, q.Subscriptions[0].QoS)
 		}
-		r := one.encode(name, q.Pos)
+		r := m.newRejection(name, one, q.Pos)
 		if step.Full = free.reserve(r.Refused.GetTopic(), r.Refused.GetPayload(), r.Refused.GetProperties()); step.Full != "" {
 			break
 		}

@@ -131,6 +131,38 @@ func TestSkipAndRetryKeepTimeAndPosition(t *testing.T) {
 	}
 }
 
+func TestTenantStaysRefusedWhenItsMessagesAreSkippedAndRetried(t *testing.T) {
+	d := newDesk(t, "from: ['acme/#']\nwebhook: {url: 'http://127.0.0.1:1'}")
+	trimmer := d.store.NewTrimmer()
+	d.apply(&logpb.Item{Kind: &logpb.Item_TenantPut{TenantPut: &logpb.TenantPut{Name: "acme", Prefix: "acme/"}}})
+	d.apply(&logpb.Item{Kind: &logpb.Item_SettingPut{SettingPut: &logpb.SettingPut{Key: "queue.total_messages", Value: "200"}}})
+	wantOnlyTheTenantRefused := func(when string) {
+		trims, err := trimmer.Plan(0)
+		if err == nil {
+			err = trimmer.Propose(trims, func(it *logpb.Item) error { d.apply(it); return nil }, func(*logpb.Trim) {})
+		}
+		if full := d.store.FullQueues(); err != nil || !full.Refuses("$connect/k", "acme") || full.Refuses("$connect/k", "") {
+			t.Fatalf("%s, the full queues are %v: %v", when, full, err)
+		}
+	}
+	for range 80 { // The park has 94, and tenants may fill it to 71.
+		m := &logpb.AdminPublish{Topic: "acme/m", Payload: make([]byte, 10_000), Qos: 1, Publisher: "$tenant/acme/d"}
+		d.apply(&logpb.Item{Kind: &logpb.Item_AdminPublish{AdminPublish: m}})
+	}
+	wantOnlyTheTenantRefused("at first")
+	d.take(d.SkipStep(d.rec(), 100, everything))
+	wantOnlyTheTenantRefused("after a skip")
+	d.take(d.RetryStep(d.rec(), everything))
+	wantOnlyTheTenantRefused("after a retry")
+
+	for publisher, isKept := range map[string]bool{"$tenant/acme/d": false, "service": true} {
+		live := rejectedMessage{Message: sink.Message{Message: session.Message{Topic: "acme/m", Publisher: publisher}}}
+		if r := d.newRejection("k", live, 0); (r.Refused != nil) != isKept {
+			t.Errorf("a rejected QoS 0 message of %s becomes %v", publisher, r)
+		}
+	}
+}
+
 func TestBriefPagesOfRejectedMessages(t *testing.T) {
 	const messages, size = 100, 20_000
 	d := newDesk(t, deskSink)

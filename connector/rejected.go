@@ -18,6 +18,7 @@ import (
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
 
@@ -73,6 +74,20 @@ func (r *rejectedMessage) encode(name string, pos session.Pos) *logpb.Rejection 
 		properties = codec.AppendUserProperty(properties, p[0], p[1])
 	}
 	return &logpb.Rejection{At: uint64(pos), Refused: &logpb.AdminPublish{Topic: topic, Payload: r.Payload, Qos: 1, Properties: append(properties, r.Properties...)}}
+}
+
+// newRejection is encode with the publisher, by which apply counts the message for its tenant. A QoS 0 message that was never
+// queued is dropped if the connector is full, because nothing else keeps such messages out.
+func (m *Manager) newRejection(name string, r rejectedMessage, pos session.Pos) *logpb.Rejection {
+	tenant, _ := tenancy.SplitClientID(r.Publisher)
+	if pos == 0 && r.QoS == 0 && m.Store.FullQueues().Refuses(fsm.ConnectorClient(name), tenant) {
+		return new(logpb.Rejection)
+	}
+	out := r.encode(name, pos)
+	if out.Refused != nil && m.Store.Reached() >= fsm.LevelV070 {
+		out.Refused.Publisher = r.Publisher
+	}
+	return out
 }
 
 // decodeRejected reverses rejectedMessage.encode. If the original position or time is missing, it uses that

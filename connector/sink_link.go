@@ -53,7 +53,7 @@ func (r *runner) Settle(ctx context.Context, s sink.Settlement) error {
 	for _, m := range s.Rejected {
 		one := rejectedMessage{Message: m.Message}
 		one.reason, one.code = describe(m.Reason)
-		note.Rejected = append(note.Rejected, one.encode(r.name, m.Pos()))
+		note.Rejected = append(note.Rejected, r.m.newRejection(r.name, one, m.Pos()))
 	}
 	return r.proposeSettlement(ctx, note)
 }
@@ -66,7 +66,7 @@ func (r *runner) rejectForBridge(ctx context.Context, b bridge.Rejection) error 
 	if one.Stamp = stamps[b.At]; err != nil {
 		return err
 	}
-	return r.proposeSettlement(ctx, &logpb.Settlement{Rejected: []*logpb.Rejection{one.encode(r.name, b.At)}})
+	return r.proposeSettlement(ctx, &logpb.Settlement{Rejected: []*logpb.Rejection{r.m.newRejection(r.name, one, b.At)}})
 }
 
 // proposeSettlement commits the message outcomes in s.

@@ -39,7 +39,7 @@ func (a *applier) applyAdminCommand(it *logpb.Item, r *Result) error {
 	case *logpb.Item_LoginRenew:
 		a.tokens.applyLoginRenew(k.LoginRenew)
 	case *logpb.Item_AdminPublish:
-		r.Matched = a.applyAdminPublish(it.Tenant, k.AdminPublish, r.Pos)
+		r.Matched = a.applyAdminPublish(publisherInfo{apiTenant: it.Tenant}, k.AdminPublish, r.Pos)
 	case *logpb.Item_SessionsEnd:
 		applySessionsEnd(a, k.SessionsEnd, r)
 	case *logpb.Item_RetainedDelete:
@@ -102,7 +102,7 @@ const APIPublisherPrefix = "$api/"
 
 // applyAdminPublish publishes a message that has no client session, such as an operator's. It comes through
 // the Raft log even at QoS 0, so every node has it.
-func (a *applier) applyAdminPublish(tenant string, c *logpb.AdminPublish, at session.Pos) (matched bool) {
+func (a *applier) applyAdminPublish(from publisherInfo, c *logpb.AdminPublish, at session.Pos) (matched bool) {
 	if c.UnlessRetainedAfter != 0 && a.tenants.hasNewerRetained(c.Topic, session.Pos(c.UnlessRetainedAfter)) {
 		return false
 	}
@@ -111,5 +111,8 @@ func (a *applier) applyAdminPublish(tenant string, c *logpb.AdminPublish, at ses
 		QoS: byte(c.Qos), Retain: c.Retain, Publisher: c.Publisher, Stamp: a.now, ExpiresAt: a.expiryTime(c.Expiry),
 		Deadline: c.Deadline,
 	}
-	return a.publishMessage(a.topicCache.Get(m.Topic), at, m, publisherInfo{apiTenant: tenant})
+	if from.isRejected {
+		from.rejectedOf, m.Publisher = m.Publisher, "" // A bridge would otherwise take it for its own echo.
+	}
+	return a.publishMessage(a.topicCache.Get(m.Topic), at, m, from)
 }

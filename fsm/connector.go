@@ -33,6 +33,7 @@ type connectorTable struct {
 	routed       []routeTarget               // of the current message
 
 	sessions map[string]*sess
+	tenants  *tenantTable
 	owners   interface{ disown(o Object) }
 	clients  interface {
 		setUpConnectorSession(client string, subs []*logpb.Subscription, at session.Pos)
@@ -47,7 +48,7 @@ type connectorTable struct {
 		putSubscription(s *sess, n *sub)
 	}
 	queues interface {
-		applyAdminPublish(tenant string, c *logpb.AdminPublish, at session.Pos) (matched bool)
+		applyAdminPublish(from publisherInfo, c *logpb.AdminPublish, at session.Pos) (matched bool)
 		importedMessage(d *logpb.Deposit) *session.Message
 		enqueue(p session.Pos, m *session.Message, filters []*filter)
 		acknowledgeUpTo(s *sess, to session.Pos)
@@ -230,7 +231,7 @@ func (ct *connectorTable) applyConnectorNote(c *logpb.ConnectorNote, r *Result) 
 		if at := session.Pos(c.RefusedAt); at == 0 || at > s.cursorPos() {
 			ct.countRejected(s, at)
 			ct.queues.acknowledgeUpTo(s, at)
-			r.Matched = ct.queues.applyAdminPublish("", c.Refused, r.Pos)
+			r.Matched = ct.queues.applyAdminPublish(publisherInfo{}, c.Refused, r.Pos)
 		}
 		return nil
 	case c.Settlement == nil && len(c.Retries) == 0:

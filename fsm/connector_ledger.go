@@ -181,7 +181,7 @@ func (ct *connectorTable) rejectMessage(l *ledger, r *logpb.Rejection, upTo uint
 		l.Dropped++
 		return
 	}
-	ct.queues.applyAdminPublish("", r.Refused, ct.takePos())
+	ct.queues.applyAdminPublish(publisherInfo{isRejected: true}, r.Refused, ct.takePos())
 }
 
 // retryRefused moves refused messages to the end of the connector's queue, or of the refused queue if Stays
@@ -193,12 +193,13 @@ func (ct *connectorTable) retryRefused(l *ledger, all []*logpb.Retry) {
 		}
 		ct.queues.acknowledgeUpTo(l.refused, session.Pos(r.At))
 		p, m := ct.takePos(), ct.queues.importedMessage(r.Message)
-		if r.Stays {
-			ct.queues.enqueue(p, m, []*filter{l.refused.subList()[0].filter})
-			continue
+		to := l.refused.subList()[0].filter
+		if !r.Stays {
+			to = ct.selectConnectorQueue(routeTarget{l.queue, m.QoS})
 		}
-		ct.queues.enqueue(p, m, []*filter{ct.selectConnectorQueue(routeTarget{l.queue, m.QoS})})
-		if l.queue.rec.Owner == ct.node {
+		ct.queues.enqueue(p, m, []*filter{to})
+		ct.tenants.countMoved(l.refused.client, p, m, to)
+		if !r.Stays && l.queue.rec.Owner == ct.node {
 			ct.batch.emit(Event{Kind: EventAssigned, Client: l.queue.client, Pos: p})
 		}
 	}

@@ -28,6 +28,8 @@ type publisherInfo struct {
 	will       bool
 	apiTenant  string // the tenant that published it through the API
 	wasDelayed bool   // so its tenant's intake has it already
+	isRejected bool   // a connector sets it aside
+	rejectedOf string // the publisher of the message that was rejected
 }
 
 // historyForMessage returns the history that records m, or nil. The match is cached in topic.

@@ -72,6 +72,11 @@ func LevelOf(item *logpb.Item) uint32 {
 		if needsLevelV070(k.SettingPut) || k.SettingPut.GetKey() == settingSessionLimit {
 			return LevelV070
 		}
+	case *logpb.Item_ConnectorNote:
+		namesPublisher := func(r *logpb.Rejection) bool { return r.GetRefused().GetPublisher() != "" }
+		if slices.ContainsFunc(k.ConnectorNote.GetSettlement().GetRejected(), namesPublisher) {
+			return LevelV070
+		}
 	case *logpb.Item_SessionsEnd, *logpb.Item_RetainedDelete:
 		return LevelV070
 	case *logpb.Item_Progress:

@@ -86,6 +86,8 @@ func (a *applier) publishMessage(topic *topics.Topic[topicMatch], p session.Pos,
 	if a.tenants.Any() && !from.wasDelayed {
 		if t := cmp.Or(a.tenants.OfClient(m.Publisher), a.tenants.Get(from.apiTenant)); t != nil {
 			a.tenants.countIntake(t, p, Volume{Messages: 1, Bytes: uint64(m.Size()), Payload: uint64(len(m.Payload))}, filters, e.Recorded)
+		} else if from.isRejected {
+			a.tenants.countMoved(from.rejectedOf, p, m, filters...)
 		}
 	}
 	a.emit(e)

@@ -22,8 +22,8 @@ const settingFullQueues = "queue.full"
 // one tenant only, the key is its name in the form of a client ID of that tenant, and the value is that tenant.
 type FullQueues map[string]string
 
-// refuses reports whether a queue is full for the publishers of a tenant, or of the park.
-func (full FullQueues) refuses(queue, tenant string) bool {
+// Refuses reports whether a queue is full for the publishers of a tenant, or of the park.
+func (full FullQueues) Refuses(queue, tenant string) bool {
 	owner, isFull := full[queue]
 	if !isFull {
 		owner, isFull = full[tenancy.ClientID(tenant, queue)]
@@ -77,17 +77,17 @@ func (t *visibleState) findFullQueue(topic, publisher, tenant string) string {
 	for _, groups := range t.shared.Load().Match(nil, topic) {
 		for _, g := range groups {
 			queues := func(m groupMember) bool { return m.isSubscribed() && m.sub.QoS > 0 }
-			if t.fullQueues.refuses(g.queueName(), tenant) && slices.ContainsFunc(g.memberList(), queues) {
+			if t.fullQueues.Refuses(g.queueName(), tenant) && slices.ContainsFunc(g.memberList(), queues) {
 				return g.queueName()
 			}
 		}
 	}
 	for name, c := range t.connectors {
 		client := ConnectorClient(name)
-		if t.fullQueues.refuses(client, tenant) && slices.ContainsFunc(c.Put.Subscriptions, func(n *logpb.Subscription) bool {
+		if t.fullQueues.Refuses(client, tenant) && slices.ContainsFunc(c.Put.Subscriptions, func(n *logpb.Subscription) bool {
 			return n.Qos > 0 && (!n.NoLocal || publisher != client) && topics.Match(n.Filter, topic)
 		}) {
-			return ConnectorClient(name)
+			return client
 		}
 	}
 	return ""
@@ -110,7 +110,7 @@ func (ct *connectorTable) dropIfFull(s *sess, publisher string, from publisherIn
 	if len(ct.visible.fullQueues) == 0 || from.will || ct.reached < LevelV070 {
 		return false
 	}
-	if tenant, _ := tenancy.SplitClientID(publisher); !ct.visible.fullQueues.refuses(s.client, cmp.Or(tenant, from.apiTenant)) {
+	if tenant, _ := tenancy.SplitClientID(publisher); !ct.visible.fullQueues.Refuses(s.client, cmp.Or(tenant, from.apiTenant)) {
 		return false
 	}
 	l := ct.editLedger(s.ledger)

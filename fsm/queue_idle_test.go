@@ -130,6 +130,24 @@ func TestIdleSessionsAreNotVisited(t *testing.T) {
 	}
 }
 
+// With tenants, the leader measures backlogs although no limit is near. One device keeps a broadcast to all queued.
+func TestTenantsBacklogsAreMeasuredAtAPace(t *testing.T) {
+	const devices, plans = scansPerSession * sessionsPerPlanPause, 8
+	f := newFleet(t, devices)
+	f.mustApply(tenantItem("acme", nil))
+	f.send("all")
+	f.acknowledge(deviceNames(devices - 1)...)
+	f.runBackground()
+	before := f.store.SessionVisits()
+	for range plans {
+		f.send("readings")
+		f.plan(f.trimmer)
+	}
+	if visits := f.store.SessionVisits() - before; visits > plans/2*(devices+1) {
+		t.Errorf("%d plans have visited %d sessions", plans, visits)
+	}
+}
+
 // BenchmarkQuietFleet measures one second of 250 messages, with the collector's rounds and the leader's plans.
 func BenchmarkQuietFleet(b *testing.B) {
 	f := newFleet(b, 15_000)

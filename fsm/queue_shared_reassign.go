@@ -206,6 +206,7 @@ func (a *applier) reassignMessage(w postedMessage, from *sess, to groupMember, m
 	}
 	failure := from.failureOf(w)
 	a.enqueueFailed(p, m, []*filter{to.sub.filter}, failure)
+	a.tenants.countMoved(m.Publisher, p, m, to.sub.filter)
 	a.receipts.collectMove(moves, w, from, to, p)
 	if to.sess.rec.Owner == a.node {
 		a.emit(Event{Kind: EventAssigned, Client: to.sess.client, Pos: p, Message: m, Picks: []Pick{to.pick()}, Number: uint64(failure.GetAloneUntil())})

@@ -7,8 +7,11 @@ import (
 	"strconv"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 	"github.com/mqcluster/mqcluster/test/support/require"
 	"github.com/mqcluster/mqcluster/test/support/seed"
 )
@@ -349,6 +352,80 @@ func TestTenantCannotFillAQueueOfThePark(t *testing.T) {
 			r.wantFull()
 		})
 	}
+}
+
+// A message counts for its tenant wherever the park moves it, and the park's own messages count for no tenant.
+func TestMovedMessagesStayTheirTenants(t *testing.T) {
+	const group, step = "$share/g/#", 10
+	publish := func(r budgetTape, publisher string) (all []*logpb.Rejection) {
+		for range step {
+			it := sizedMessage("acme/m", floodCheckBytes/8, false)
+			it.GetAdminPublish().Publisher = publisher
+			refused := proto.CloneOf(it.GetAdminPublish())
+			refused.Topic = RefusedTopic("k") + "/acme/m"
+			all = append(all, &logpb.Rejection{At: uint64(r.admin("a", it).Pos), Refused: refused})
+		}
+		return all
+	}
+	reject := func(r budgetTape, publisher string) {
+		all := publish(r, publisher)
+		r.note("k", &logpb.ConnectorNote{Settlement: &logpb.Settlement{UpTo: all[step-1].At, Rejected: all}})
+	}
+	for name, move := range map[string]func(r budgetTape, publisher string){
+		"rejected": reject,
+		"set aside": func(r budgetTape, publisher string) {
+			r.away("worker", group)
+			publish(r, publisher)
+			r.mustApply(&logpb.Item{Kind: &logpb.Item_SessionEnd{SessionEnd: &logpb.SessionEnd{Client: "worker"}}})
+			r.away("worker", group)
+		},
+	} {
+		for publisher, isTenant := range map[string]bool{"$tenant/acme/d": true, APIPublisherPrefix + "acme.admin": true, "service": false} {
+			t.Run(name+" "+publisher, func(t *testing.T) {
+				r := newBudgetTape(t, Level)
+				r.set("queue.total_messages", "200") // The park has 94, and tenants may fill it to 71.
+				r.mustApply(tenantItem("acme", nil))
+				queue := group
+				if name == "rejected" {
+					queue = ConnectorClient("k")
+					r.mustApply(sinkOf("k", "acme/#"))
+				}
+				if isTenant {
+					queue = tenancy.ClientID("acme", queue)
+				}
+				sent := 0
+				for ; sent < 200 && len(r.store.FullQueues()) == 0; sent += step {
+					move(r, publisher)
+					r.settle()
+				}
+				r.wantFull(queue)
+				wantValue(t, sent, map[bool]int{true: 80, false: 100}[isTenant])
+				if flood := r.store.Tenants().Get("acme").Flood(); flood != nil {
+					t.Errorf("moved messages are a flood: %+v", flood)
+				}
+			})
+		}
+	}
+}
+
+func TestTenantsMessagesThatGrowRefuseNobodyElse(t *testing.T) {
+	r := newBudgetTape(t, Level)
+	r.set("queue.total_bytes", "200000")
+	r.mustApply(tenantItem("acme", nil))
+	r.mustApply(sinkOf("k", "acme/#"))
+	all := new(logpb.Settlement)
+	for range 10 {
+		it := sizedMessage("acme/m", 10, false)
+		it.GetAdminPublish().Publisher = "$tenant/acme/d"
+		all.UpTo = uint64(r.admin("a", it).Pos)
+		grown := &logpb.AdminPublish{Topic: RefusedTopic("k") + "/acme/m", Qos: 1, Payload: make([]byte, 15_000), Publisher: "$tenant/acme/d"}
+		all.Rejected = append(all.Rejected, &logpb.Rejection{At: all.UpTo, Refused: grown})
+	}
+	note := &logpb.ConnectorNote{Settlement: all}
+	r.note("k", note)
+	r.settle()
+	r.wantFull("$tenant/acme/" + ConnectorClient("k"))
+	wantValue(t, LevelOf(&logpb.Item{Kind: &logpb.Item_ConnectorNote{ConnectorNote: note}}), LevelV070)
 }
 
 // publishAs publishes n messages for a tenant. They are large enough for its intakes to be checked now and then.

@@ -77,24 +77,41 @@ type queueSizes map[fullEntry][2]uint64
 // fullEntry is a key of FullQueues and its value.
 type fullEntry struct{ key, tenant string }
 
-func (all queueSizes) add(e fullEntry, messages, bytes uint64) {
-	all[e] = [2]uint64{all[e][0] + messages, all[e][1] + bytes}
+func (all queueSizes) add(e fullEntry, size [2]uint64) {
+	all[e] = [2]uint64{all[e][0] + size[0], all[e][1] + size[1]}
 }
 
-// measureTenantParts returns what each tenant has published into the protected queues of the park.
-func (p *trimPlanner) measureTenantParts(list []protectedBacklog) queueSizes {
-	parts := queueSizes{}
+// measureQueues returns the sizes of an owner's protected queues, and for the park each tenant's part of them. It omits the
+// share groups that have ended. They take room, but nothing joins them, and there can be any number of them.
+func (p *trimPlanner) measureQueues(owner string, list []protectedBacklog) (queues, parts queueSizes) {
+	queues, parts = queueSizes{}, queueSizes{}
 	p.t.store.mu.Lock()
 	defer p.t.store.mu.Unlock()
 	for _, b := range list {
-		for tenant, in := range b.sub.filter.intakes {
+		f := b.sub.filter
+		if b.s.isRefusedQueue() && f.group.hasEnded() {
+			continue
+		}
+		queues.add(fullEntry{b.queue, owner}, b.size)
+		for tenant, in := range f.intakes {
 			if b.s.queuesAllOf(b.sub, in) && p.v.visible.tenants.Get(tenant) != nil {
-				parts.add(fullEntry{tenancy.ClientID(tenant, b.queue), tenant}, in.Messages, in.Bytes)
+				size := in.withMoved() // It includes those that have left the queue out of order.
+				parts.add(fullEntry{tenancy.ClientID(tenant, b.queue), tenant}, [2]uint64{min(size[0], b.size[0]), min(size[1], b.size[1])})
 			}
 		}
-		p.t.pauseLock(1 + len(b.sub.filter.intakes))
+		p.t.pauseLock(1 + len(f.intakes))
 	}
-	return parts
+	return queues, parts
+}
+
+// ofAllTenants returns how much the tenants have at least in these parts. Two parts of one tenant may be the same messages.
+func (all queueSizes) ofAllTenants(unit int) (sum uint64) {
+	largest := map[string]uint64{}
+	for e, size := range all {
+		sum += size[unit] - min(size[unit], largest[e.tenant])
+		largest[e.tenant] = max(largest[e.tenant], size[unit])
+	}
+	return sum
 }
 
 // ProtectedRoom is the space of the park's connectors and share groups, or of a tenant's groups. Refusals begin at its Limit.
@@ -117,14 +134,10 @@ func (s *Store) ProtectedRooms() []ProtectedRoom {
 // findFullQueues adds to full those of an owner's protected queues that must take no more, and notes its rooms. Tenants
 // may fill only three quarters of the park's room, so that they cannot make it refuse everybody.
 func (p *trimPlanner) findFullQueues(full FullQueues, owner string, o *ownerBacklog, limits [2]uint64) {
-	queues, parts, whole := queueSizes{}, queueSizes{}, [2]uint64{p.limits.TotalMessages, p.limits.TotalBytes}
-	for _, b := range o.protected {
-		queues.add(fullEntry{b.queue, owner}, b.size[0], b.size[1])
-	}
+	queues, parts := p.measureQueues(owner, o.protected)
+	whole := [2]uint64{p.limits.TotalMessages, p.limits.TotalBytes}
 	if t := p.v.visible.tenants.Get(owner); t != nil {
 		whole[1] = min(whole[1], t.queueQuota())
-	} else {
-		parts = p.measureTenantParts(o.protected)
 	}
 	for unit, limit := range limits {
 		used, first := o.protectedSum[unit], limit
@@ -134,29 +147,14 @@ func (p *trimPlanner) findFullQueues(full FullQueues, owner string, o *ownerBack
 		if used > first/16 { // Below that, the overlap is not worth a sample.
 			_, used = p.indexProtected(o.protected, unit)
 		}
-		p.markFull(full, queues, unit, used, limit)
+		// Tenants can get beyond their three quarters, because a message grows when it is rejected. Only they pay for that.
+		ofTenants := min(parts.ofAllTenants(unit), used)
+		p.markFull(full, queues, unit, used-ofTenants+min(ofTenants, first), limit)
 		p.markFull(full, parts, unit, used, first)
 		if used > 0 && whole[unit] != NoLimit && first < whole[unit]-whole[unit]/8 {
 			p.rooms = append(p.rooms, ProtectedRoom{Tenant: owner, InMessages: unit == 0, Used: used, Limit: first})
 		}
 	}
-	unlistEnded(full, o.protected)
-}
-
-// unlistEnded removes the share groups that have ended from full. They take room, but nothing joins them, and there can be
-// any number of them.
-func unlistEnded(full FullQueues, list []protectedBacklog) {
-	if len(full) == 0 {
-		return
-	}
-	canGrow := map[string]bool{} // Several groups can have one name here.
-	for _, b := range list {
-		canGrow[b.queue] = canGrow[b.queue] || !b.s.isRefusedQueue() || !b.sub.filter.group.hasEnded()
-	}
-	maps.DeleteFunc(full, func(name, _ string) bool {
-		grows, isListed := canGrow[name]
-		return isListed && !grows
-	})
 }
 
 // markFull adds to full, once a limit is reached, each queue that holds more than its equal part of a further sixteenth. So

@@ -81,7 +81,9 @@ func (st *state) connectSubjects() {
 	}
 	st.histories = historyTable{common: c, batch: b, streams: newStreamSet(), owners: &st.objects, receipts: &st.receipts}
 	st.devices = deviceTable{common: c, batch: b, sessions: st.sessions, objects: records, tenants: tenants, histories: &st.histories}
-	st.connectors = connectorTable{common: c, batch: b, sessions: st.sessions, owners: &st.objects, clients: a, subs: a, queues: a}
+	st.connectors = connectorTable{
+		common: c, batch: b, sessions: st.sessions, tenants: &st.tenants, owners: &st.objects, clients: a, subs: a, queues: a,
+	}
 	st.receipts = receiptRecorder{common: c, clients: a, histories: &st.histories, devices: &st.devices}
 	st.tenants = tenantTable{
 		common: c, batch: b, usage: map[string][]*logpb.UsageDay{}, dueIntakes: map[*tenantCounts][]*intake{},

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
@@ -23,10 +24,20 @@ type Volume struct {
 	Messages, Bytes uint64
 	Payload         uint64 // the part of Bytes that the usage statement counts
 	Delayed         uint64 // the part of Bytes that was counted before it was due
+	// These were moved from another queue of the park. They take room, but are no new traffic, and so no flood.
+	MovedMessages, MovedBytes uint64 `json:",omitzero"`
 }
 
 func (v *Volume) add(more Volume) {
-	*v = Volume{v.Messages + more.Messages, v.Bytes + more.Bytes, v.Payload + more.Payload, v.Delayed + more.Delayed}
+	*v = Volume{
+		v.Messages + more.Messages, v.Bytes + more.Bytes, v.Payload + more.Payload, v.Delayed + more.Delayed,
+		v.MovedMessages + more.MovedMessages, v.MovedBytes + more.MovedBytes,
+	}
+}
+
+// withMoved returns the messages and bytes of v, including the moved ones.
+func (v Volume) withMoved() [2]uint64 {
+	return [2]uint64{v.Messages + v.MovedMessages, v.Bytes + v.MovedBytes}
 }
 
 // Intake is what a tenant has added to the park's queues on one filter, or else to one history. It begins again once
@@ -108,8 +119,28 @@ func (tt *tenantTable) countIntake(t *Tenant, at session.Pos, v Volume, filters 
 	if f := w.current; f != nil && tt.now >= f.pauseEnds {
 		f.later.add(v)
 	}
-	if w.unchecked.add(v); w.unchecked.Messages >= floodCheckMessages || w.unchecked.Bytes >= floodCheckBytes {
+	w.unchecked.add(v)
+	if size := w.unchecked.withMoved(); size[0] >= floodCheckMessages || size[1] >= floodCheckBytes {
 		tt.checkIntakes(t, tt.batch.db)
+	}
+}
+
+// countMoved counts a message that was rejected, retried or moved within its share group for the tenant that published it.
+// The publisher ID of the API or of a retry names no tenant, so the namespace of the original topic decides then.
+func (tt *tenantTable) countMoved(publisher string, at session.Pos, m *session.Message, filters ...*filter) {
+	if !tt.Any() || tt.reached < LevelV070 { // An older node could not decode the Intakes.
+		return
+	}
+	t := tt.OfClient(publisher)
+	if c, isQueue := tt.visible.connectorForClient(publisher); c != nil && !isQueue || strings.HasPrefix(publisher, APIPublisherPrefix) {
+		topic, isRejected := strings.CutPrefix(m.Topic, RefusedTopic(""))
+		if isRejected {
+			_, topic, _ = strings.Cut(topic, "/")
+		}
+		t = tt.OfTopic(topic)
+	}
+	if t != nil {
+		tt.countIntake(t, at, Volume{MovedMessages: 1, MovedBytes: uint64(m.Size())}, filters, 0)
 	}
 }
 

@@ -312,6 +312,8 @@ func (fakeDoor) UnusedPacketIDs(n int) (ids []uint16) {
 	return ids
 }
 
+func (*rig) FullQueueFor(_, _, _ string) string { return "" }
+
 func (r *rig) Wall(stamp int64) time.Time { return time.UnixMilli(stamp) }
 
 func (r *rig) View() (v fsm.View) {

@@ -216,7 +216,7 @@ func (r *Relay) forwardLoop(ctx context.Context, from, to *side) error {
 		default:
 			r.dispatchResponse(frame)
 		}
-		if _, refused := errors.AsType[client.Reason](err); refused && from == &r.remote {
+		if _, refused := errors.AsType[client.Reason](err); refused {
 			_ = to.write(out) // Without these acknowledgements, the next connection would send duplicates.
 		}
 		if err != nil {
@@ -381,7 +381,8 @@ func (r *Relay) relayAck(ctx context.Context, out []byte, k packet) ([]byte, err
 		// Later messages may have been accepted. Only a new connection resends those too, so that they end up last.
 		return out, fmt.Errorf("the remote broker has no capacity for a message: %w: set mqtt.rate below its quota", reason)
 	case a.Reason == codec.ReasonQuotaExceeded:
-		return nil, fmt.Errorf("%s has no capacity for a message: %w", k.from.name, reason)
+		// The remote broker takes acknowledgements only in order [MQTT-4.6.0-2], so the later messages must wait too.
+		return out, r.explainNoCapacity(m.Topic, reason)
 	case m.resent:
 		if r.Pacer != nil && a.Reason < 0x80 {
 			r.OnForwarded(spec.Out, m.Topic) // A paced resend can take long, and must not look like an outage.
@@ -401,6 +402,16 @@ func (r *Relay) relayAck(ctx context.Context, out []byte, k packet) ([]byte, err
 		err = r.recordIncoming(m.Message)
 	}
 	return codec.AppendAck(out, k.to.Version, a.Type, a.PacketID, 0), err
+}
+
+// explainNoCapacity returns the error for an incoming message for which this cluster has no room.
+func (r *Relay) explainNoCapacity(remoteTopic string, reason client.Reason) error {
+	cause := "its disks are nearly full, or retained messages have reached their limit"
+	topic, _, _ := r.Spec.Topics.Map(spec.In, remoteTopic)
+	if queue := r.Store.FullQueueFor(topic, r.localClientID(), ""); queue != "" {
+		cause = "the queue of " + queue + " is full"
+	}
+	return fmt.Errorf("all incoming messages wait, because this cluster refuses one on %.80q: %s: %w", topic, cause, reason)
 }
 
 // recordDelivery records that the remote broker acknowledged m, and returns the packet type to send locally.

@@ -20,6 +20,7 @@ import (
 
 // Store gives read access to this cluster's replicated state.
 type Store interface {
+	FullQueueFor(topic, publisher, tenant string) string
 	View() fsm.View
 	// Wall converts cluster time to wall-clock time.
 	Wall(stamp int64) time.Time

@@ -4,6 +4,7 @@ package messaging
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/mqcluster/mqcluster/api"
@@ -133,6 +134,11 @@ func TestEveryWayIntoAFullQueueIsRefused(t *testing.T) {
 		before := n.Metric(refusals)
 		harness.ConnectPublisher(t, remote.Nodes[0].Plain).Pub("jobs", 1, false, "bridged")
 		harness.Await(t, harness.Patience, func() bool { return n.Metric(refusals) > before }, func() string { return "the bridge is not refused" })
+		var shown string
+		harness.Await(t, harness.Patience, func() bool {
+			shown = n.CLI("connector", "show", "in")
+			return strings.Contains(shown, "$share/g/jobs")
+		}, func() string { return "the bridge does not name the full queue: " + shown })
 		n.Connect(harness.Persistent("worker", 3600)).Messages(jobs+1, harness.Patience)
 	})
 }
