@@ -2,7 +2,6 @@ package node
 
 import (
 	"github.com/mqcluster/mqcluster/fsm"
-	"github.com/mqcluster/mqcluster/internal/problems"
 )
 
 // dispatchEvents passes the events of applied entries to the components, in Raft log order. It runs on the
@@ -27,26 +26,11 @@ func (n *Node) dispatchEvents(events []fsm.Event) {
 			n.operator.Traces.TraceOfflineSessions(e)
 			n.operator.Explorer.RecordRecipients(e)
 			n.broker.Apply(e)
-		case fsm.EventShareDropped:
-			n.queues.countShareDrop(e.Client, int(e.Number))
-		case fsm.EventShareFailed:
-			n.queues.noteShareFailure(problems.ShareFailed, &e)
-		case fsm.EventShareRefused:
-			n.queues.noteShareFailure(problems.ShareRefused, &e)
-		case fsm.EventShareUnreadable:
-			n.queues.noteShareUnreadable(&e)
-		case fsm.EventShareEnded:
-			n.queues.noteShareEnd(&e)
-		case fsm.EventDelayedLate:
-			n.queues.countDelayedDrop(problems.DelayedLate, e.Message)
-		case fsm.EventDelayedOverdue:
-			n.queues.noteOverdue(e.Message)
-		case fsm.EventDelayedDenied:
-			n.queues.countDelayedDrop(problems.DelayedDenied, e.Message)
+		case fsm.EventShareDropped, fsm.EventShareEnded, fsm.EventShareFailed, fsm.EventShareRefused, fsm.EventShareUnreadable,
+			fsm.EventDelayedLate, fsm.EventDelayedDenied, fsm.EventDelayedOverdue, fsm.EventWillDenied:
+			n.queues.noteProblem(&e)
 		case fsm.EventSessionEnded, fsm.EventUnsubscribed, fsm.EventRetainedExpired, fsm.EventPurged, fsm.EventDelayedCancelled:
 			n.queues.countDeleted(&e)
-		case fsm.EventWillDenied:
-			n.queues.countDeniedWill(&e)
 		default:
 			n.broker.Apply(e)
 		}

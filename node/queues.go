@@ -2,7 +2,9 @@ package node
 
 import (
 	"context"
+	"maps"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,7 +18,6 @@ import (
 	"github.com/mqcluster/mqcluster/internal/metricset"
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/internal/wakeup"
-	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
 // queueLimiter keeps the sessions' message queues within the cluster's limits. Every node counts what it
@@ -64,17 +65,8 @@ func (q *queueLimiter) open(context.Context) error {
 			"retained_expired counts retained messages, and will counts wills whose client had lost access. "+
 			"purged and delayed_cancelled count the queued and delayed messages that an operator has deleted. "+
 			"delayed_late counts delayed messages that expired while overdue, and delayed_denied those whose publisher had lost access.", "reason")
-	for _, reason := range trimReasons {
-		if reason != "" {
-			q.dropped.WithLabelValues(reason)
-		}
-	}
-	q.dropped.WithLabelValues(droppedAbandoned)
-	q.dropped.WithLabelValues(problems.ShareEnded)
-	q.dropped.WithLabelValues(problems.DelayedLate)
-	q.dropped.WithLabelValues(problems.DelayedDenied)
-	q.dropped.WithLabelValues(deniedWill)
-	for _, reason := range deletionReasons {
+	others := []string{droppedAbandoned, problems.ShareEnded, problems.DelayedLate, problems.DelayedDenied, deniedWill}
+	for _, reason := range slices.Concat(trimReasons[fsm.TrimMessages:], others, slices.Collect(maps.Values(deletionReasons))) {
 		q.dropped.WithLabelValues(reason)
 	}
 	set.GaugeFunc("stored_messages", "Messages queued for sessions in this node's store, each counted once.",
@@ -84,76 +76,6 @@ func (q *queueLimiter) open(context.Context) error {
 	set.GaugeFunc("refusing", "Connectors and share groups that are full, so that publishes to them are refused.",
 		func() float64 { return float64(len(q.n.store.FullQueues())) })
 	return set.Err()
-}
-
-// countShareDrop notes that messages of a share group were deleted.
-func (q *queueLimiter) countShareDrop(filter string, count int) {
-	q.noteDrop(problems.Report{
-		Reason: problems.ShareEnded, Client: filter, Count: count, More: []any{"group", filter, "messages", count},
-		Line: "messages of a share group were deleted with a subscription or session",
-	})
-}
-
-// noteShareFailure notes that a message of a share group was taken from its workers.
-func (q *queueLimiter) noteShareFailure(reason string, e *fsm.Event) {
-	q.noteDrop(problems.Report{
-		Reason: reason, Client: e.Client, Detail: []any{"topic", e.Message.Topic, "publisher", e.Message.Publisher},
-		More: []any{"group", e.Client, "attempts", e.Number}, Line: "the members of a share group have failed on a message",
-	})
-}
-
-// noteShareUnreadable notes that a message was set aside because no member of its share group may take it.
-func (q *queueLimiter) noteShareUnreadable(e *fsm.Event) {
-	q.noteDrop(problems.Report{
-		Reason: problems.ShareUnreadable, Client: e.Client, Detail: []any{"topic", e.Message.Topic, "publisher", e.Message.Publisher},
-		More: []any{"group", e.Client}, Line: "setting aside a message that no member of its share group may take",
-	})
-}
-
-// noteShareEnd notes that the backlog of a share group was set aside. It has no Count, because nothing was dropped.
-func (q *queueLimiter) noteShareEnd(e *fsm.Event) {
-	q.noteDrop(problems.Report{
-		Reason: problems.ShareAbandoned, Client: e.Client, Detail: []any{"messages", e.Number},
-		More: []any{"group", e.Client}, Line: "a share group has ended; setting its backlog aside",
-	})
-}
-
-// countDelayedDrop notes that a delayed message was dropped when it was due.
-func (q *queueLimiter) countDelayedDrop(reason string, m *session.Message) {
-	q.noteDrop(problems.Report{
-		Reason: reason, Client: m.Publisher, Count: 1, Detail: []any{"topic", m.Topic}, Line: "a delayed message was dropped",
-	})
-}
-
-// noteOverdue notes that a delayed message was set aside.
-func (q *queueLimiter) noteOverdue(m *session.Message) {
-	q.noteDrop(problems.Report{
-		Reason: problems.DelayedOverdue, Client: m.Publisher, Detail: []any{"topic", m.Topic}, Line: "an overdue delayed message was set aside",
-	})
-}
-
-// noteDrop notes, on the leader, that apply has dropped messages, or none if Count is 0. It runs on the apply goroutine, which must not write
-// to the server log, so reportDrops does that later.
-func (q *queueLimiter) noteDrop(r problems.Report) {
-	if q.n.consensus.IsLeader() {
-		q.mu.Lock()
-		defer q.mu.Unlock()
-		q.drops = append(q.drops, r)
-	}
-}
-
-func (q *queueLimiter) reportDrops() {
-	q.mu.Lock()
-	reports := q.drops
-	q.drops = nil
-	q.mu.Unlock()
-	for _, r := range reports {
-		if r.Count > 0 {
-			q.total.Add(int64(r.Count))
-			q.dropped.WithLabelValues(r.Reason).Add(float64(r.Count))
-		}
-		q.n.problems.Record(r)
-	}
 }
 
 // trim proposes, on the leader, which queues are full, and to drop the oldest messages of those that exceed a limit. On
