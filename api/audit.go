@@ -1,9 +1,11 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -18,7 +20,9 @@ type Asked struct {
 	// Frequent is set for publishes and denied requests, which a program may repeat all day. Their
 	// records must not displace those of changes.
 	Frequent bool
-	noted    atomic.Bool // see Note
+	// InSteps is set for a change of several commands. If it fails, a part of it may have been made.
+	InSteps bool
+	noted   atomic.Bool // see Note
 
 	// Tenant is that of the actor, or "" for the park.
 	Tenant string
@@ -44,10 +48,11 @@ func WithAsked(ctx context.Context, a *Asked) context.Context {
 	return context.WithValue(ctx, askedKey{}, a)
 }
 
-// AskedFrom returns the change that the request of ctx asks for, or nil outside a request.
+// AskedFrom returns the change that the request of ctx asks for. Outside a request, that has no actor, and is
+// recorded nowhere.
 func AskedFrom(ctx context.Context) *Asked {
 	a, _ := ctx.Value(askedKey{}).(*Asked)
-	return a
+	return cmp.Or(a, new(Asked))
 }
 
 // ActorFrom returns the caller of the request of ctx, as the audit log names it.
@@ -101,7 +106,11 @@ func (r AuditRecord) PageKey() string { return fmt.Sprintf("%016x", ^r.Index) }
 
 // AuditCount puts the number of messages that the request of ctx affects into its audit record.
 func AuditCount(ctx context.Context, messages int) {
-	if a := AskedFrom(ctx); a != nil {
-		a.Detail = "messages: " + strconv.Itoa(messages)
-	}
+	AskedFrom(ctx).Detail = "messages: " + strconv.Itoa(messages)
+}
+
+// AuditSteps adds what a change of several commands has done to the audit record of the request of ctx.
+func AuditSteps(ctx context.Context, done string) {
+	a := AskedFrom(ctx)
+	a.Detail, a.InSteps = strings.TrimPrefix(a.Detail+": "+done, ": "), true
 }

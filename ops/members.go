@@ -128,7 +128,7 @@ func (op *Operator) Leave(ctx context.Context, r api.LeaveRequest) (_ api.Change
 		}
 	}
 	asked := api.AskedFrom(ctx)
-	if r.Actor, r.Via = "", ""; asked != nil {
+	if r.Actor, r.Via = "", ""; asked.Actor != "" {
 		r.Actor, r.Via = asked.Actor, op.Cluster.Node() // the leader writes the audit record, as this node may be gone
 	}
 	index, err := op.Members.Leave(ctx, r)

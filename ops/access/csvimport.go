@@ -71,7 +71,7 @@ func (s *Service) ImportSheet(ctx context.Context, q api.SheetRequest, yield fun
 		return err
 	}
 	err = run.processBatches(ctx)
-	asked := cmp.Or(api.AskedFrom(ctx), new(api.Asked))
+	asked := api.AskedFrom(ctx)
 	asked.Subject, asked.Detail = fmt.Sprintf("%d users", len(run.Rows)), run.summary()
 	if err != nil {
 		// The audit log leaves out errors of the kind Unavailable, but users may have been changed.

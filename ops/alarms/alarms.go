@@ -3,6 +3,7 @@
 package alarms
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -188,10 +189,7 @@ func (s *Service) commitAck(ctx context.Context, id string, ack *logpb.AlarmAck)
 // TestAlarm publishes a test event over MQTT, and sends one to every node's webhook, because any node may be
 // the only one left in an outage.
 func (s *Service) TestAlarm(ctx context.Context) (api.AlarmTest, error) {
-	actor := "unknown"
-	if asked := api.AskedFrom(ctx); asked != nil {
-		actor = asked.Actor
-	}
+	actor := cmp.Or(api.AskedFrom(ctx).Actor, "unknown")
 	topic, payload := alarm.EncodeEvent(alarm.TestEvent(s.ClusterName(), s.Cluster.Node(), actor, time.Now()))
 	published := make(chan error, 1)
 	go func() {

@@ -43,9 +43,8 @@ func (s *Service) SetAlarmWebhook(ctx context.Context, r api.AlarmWebhookRequest
 	if err != nil {
 		return api.Change{}, err
 	}
-	if asked := api.AskedFrom(ctx); asked != nil {
-		asked.Subject, asked.Detail = edit.PutWebhook.Host, edit.PutWebhook.Format
-	}
+	asked := api.AskedFrom(ctx)
+	asked.Subject, asked.Detail = edit.PutWebhook.Host, edit.PutWebhook.Format
 	change, err := s.Changes.Commit(ctx, fsm.AlarmOptionsItem(edit))
 	if s.decryptWebhook(); s.Config().Alarms.Webhook.URLFile != "" {
 		change.Warn(fault.WebhookReplacesFile.New())

@@ -162,7 +162,7 @@ func (s *Service) runJob(ctx context.Context, job applyJob, yield eventSink) err
 	if file.Owner != "" {
 		job.owner, job.sharedOwner = file.Owner, false
 	}
-	cmp.Or(api.AskedFrom(ctx), new(api.Asked)).Subject = job.owner
+	api.AskedFrom(ctx).Subject = job.owner
 	return s.planAndExecute(ctx, job, file, yield)
 }
 
@@ -187,7 +187,7 @@ func (p *applyPlan) execute(ctx context.Context, yield eventSink) error {
 	if len(p.errs) > 0 {
 		return yield.reject(manifest.SortErrors(p.errs))
 	}
-	asked := cmp.Or(api.AskedFrom(ctx), new(api.Asked))
+	asked := api.AskedFrom(ctx)
 	if asked.Detail = p.auditDetail(); len(p.changes) == 0 && p.fileRecord == nil {
 		asked.Note() // Skip the audit record, which would be a write to the Raft log.
 		return p.sendResult(yield)

@@ -18,7 +18,7 @@ import (
 // nil outside a request.
 func (s *Service) Requester(ctx context.Context) *logpb.By {
 	a := api.AskedFrom(ctx)
-	if a == nil {
+	if a.Actor == "" {
 		return nil
 	}
 	by := s.Cluster.AuditInfo(a.Actor, a.Operation, a.Subject, a.Detail)
@@ -36,6 +36,10 @@ func (s *Service) Audited(ctx context.Context, a *api.Asked, refused error) {
 	s.Syslog.Send(&api.Asked{Actor: redact.Text(a.Actor), Operation: a.Operation, Subject: redact.Text(a.Subject), Detail: redact.Text(a.Detail)}, outcome)
 	if a.Noted() || s.shouldSkipLoginAudit(a) || a.Frequent && !s.HasLeader() {
 		return
+	}
+	if a.InSteps && fault.KindOf(refused) == fault.Unavailable {
+		// Audit leaves out that kind, but the steps before an election have taken effect, and may have deleted messages.
+		refused = fault.As(fault.Conflict, refused)
 	}
 	if err := s.Cluster.Audit(ctx, s.Requester(ctx), refused); err != nil {
 		s.Logger.Warn("failed to record a change in the cluster's audit log", "operation", a.Operation, "subject", a.Subject, "actor", a.Actor, "err", err)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/ops/change"
 	"github.com/mqcluster/mqcluster/test/support/opstest"
 )
@@ -26,6 +27,23 @@ func TestAuditPagesReachBeyondTheLimit(t *testing.T) {
 		found, err := s.ListAudit(t.Context(), api.AuditQuery{Limit: 2, Page: page})
 		if err != nil || len(found) > 4 || !slices.ContainsFunc(found, func(r api.AuditRecord) bool { return r.Subject == "dev0" }) {
 			t.Errorf("%+v: %+v, %v", page, found, err)
+		}
+	}
+}
+
+func TestUnavailableIsAuditedOnlyAfterSteps(t *testing.T) {
+	n := opstest.NewNode(t)
+	for want, steps := range [][]*logpb.Item{nil, {{Kind: &logpb.Item_Progress{Progress: &logpb.Progress{}}}}} {
+		asked := &api.Asked{Actor: "root", Operation: "retained/clear"}
+		ctx := api.WithAsked(t.Context(), asked)
+		if steps != nil {
+			if _, err := n.Changes.ProposeAll(ctx, steps); err != nil {
+				t.Fatal(err)
+			}
+		}
+		n.Changes.Audited(ctx, asked, fault.NoLeader.New())
+		if records, err := n.Changes.ListAudit(ctx, api.AuditQuery{Operation: asked.Operation}); err != nil || len(records) != want {
+			t.Errorf("after %d steps, the audit log has %+v: %v", len(steps), records, err)
 		}
 	}
 }

@@ -203,6 +203,7 @@ func (s *Service) ProposeAll(ctx context.Context, items []*logpb.Item) (uint64, 
 // ProposeEach is like ProposeAll, but lets check decide whether the result of the command at a position is an error
 // that stops the others. check may be called concurrently.
 func (s *Service) ProposeEach(ctx context.Context, items []*logpb.Item, check func(i int, err error) error) (uint64, error) {
+	api.AskedFrom(ctx).InSteps = true
 	indexes := make([]uint64, len(items))
 	err := InParallel(ctx, len(items), concurrentProposals, func(ctx context.Context, i int) error {
 		confine(ctx, items[i])

@@ -57,7 +57,7 @@ func (s *Service) EndSessions(ctx context.Context, q api.SessionSelection) (out 
 		return out, cmp.Or(ctx.Err(), s.checkUserExists(ctx, q.User, kept))
 	}
 	defer func() {
-		cmp.Or(api.AskedFrom(ctx), new(api.Asked)).Detail += fmt.Sprintf(": %s, %s", prose.Count(out.Ended, "session"), prose.Count(out.Messages, "queued message"))
+		api.AuditSteps(ctx, prose.Count(out.Ended, "session")+", "+prose.Count(out.Messages, "queued message"))
 	}()
 	if q.DryRun {
 		return out, s.countBatches(ctx, batches, &out)

@@ -89,3 +89,29 @@ func TestInternalSessionsAreHiddenAndKept(t *testing.T) {
 		}
 	}
 }
+
+func TestInterruptedEndIsAudited(t *testing.T) {
+	n := opstest.NewNode(t)
+	svc := &Service{Store: n.Store, Cluster: n.Cluster, Changes: n.Changes}
+	for i := range maxEndedSessions + 1 {
+		n.MustPropose(offlineSession(fmt.Sprint("app-", i), "app", "plant/#"))
+	}
+	n.BeforePropose = func() error {
+		if n.Store.Counts().Sessions > 1 {
+			return nil
+		}
+		n.BeforePropose = nil
+		return fault.OutcomeUnknown.New()
+	}
+	asked := &api.Asked{Actor: "root", Operation: "session/end"}
+	ctx := api.WithAsked(t.Context(), asked)
+	_, err := svc.EndSessions(ctx, api.SessionSelection{User: "app"})
+	if fault.KindOf(err) != fault.Unavailable {
+		t.Fatalf("got %v, want the error of the second batch", err)
+	}
+	n.Changes.Audited(ctx, asked, err)
+	records, err := n.Changes.ListAudit(t.Context(), api.AuditQuery{Operation: "session/end"})
+	if err != nil || len(records) != 1 || records[0].Detail != "256 sessions, 0 queued messages" || records[0].Refused == "" {
+		t.Errorf("the audit log has %+v: %v", records, err)
+	}
+}

@@ -172,9 +172,7 @@ func (s *Service) EndLogin(ctx context.Context, id string) error {
 	if s.Store.Login(id) != nil {
 		return err
 	}
-	if a := api.AskedFrom(ctx); a != nil {
-		a.Note() // the removal was audited, by this request or by an earlier one
-	}
+	api.AskedFrom(ctx).Note() // the removal was audited, by this request or by an earlier one
 	return nil
 }
 

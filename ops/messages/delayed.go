@@ -50,7 +50,7 @@ func (s *Service) ListDelayed(ctx context.Context, q api.DelayedQuery) (api.Page
 	}
 	last, room := new(logpb.Delayed), api.PageBytes(ctx, api.ListBytes)
 	if _, err := fmt.Sscanf(q.Cursor, delayedCursor, &last.Due, &last.Pos); err != nil && q.Cursor != "" {
-		return page, fault.Errorf(fault.Invalid, "the cursor is not valid: use the next value of the previous page")
+		return page, listing.InvalidCursor()
 	}
 	err := s.Store.EachDelayed(last.Due, last.Pos, func(d *logpb.Delayed) bool {
 		switch {
@@ -166,6 +166,7 @@ func (s *Service) PublishOverdue(ctx context.Context, filter string) (out api.De
 	if err != nil || len(steps) == 0 {
 		return out, err
 	}
+	defer func() { api.AuditSteps(ctx, fmt.Sprint("messages: ", out.Published)) }()
 	var r fsm.Result
 	for _, positions := range steps {
 		publish := &logpb.Item_DelayedPublish{DelayedPublish: &logpb.DelayedPublish{Positions: positions}}
@@ -173,7 +174,6 @@ func (s *Service) PublishOverdue(ctx context.Context, filter string) (out api.De
 			return out, fmt.Errorf("only %d messages are known to be published; run the command again: %w", out.Published, err)
 		}
 		out.Published, out.Skipped = out.Published+r.Count, out.Skipped+len(positions)-r.Count
-		api.AuditCount(ctx, out.Published)
 	}
 	out.Change, err = s.Changes.AwaitApplied(ctx, r.Pos.Index())
 	return out, err

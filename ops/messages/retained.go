@@ -77,7 +77,7 @@ func (s *Service) ClearRetained(ctx context.Context, filter string) (out api.Ret
 	if err != nil {
 		return out, err
 	}
-	cmp.Or(api.AskedFrom(ctx), new(api.Asked)).Detail = prose.Count(len(clearing), "topic")
+	api.AskedFrom(ctx).Detail = prose.Count(len(clearing), "topic")
 	if len(clearing) == 0 {
 		return out, nil
 	}
@@ -134,7 +134,7 @@ func (s *Service) ClearOldRetained(ctx context.Context, q api.OldRetained) (out 
 	if err = cmp.Or(failed, err); err == nil && len(batch) > 0 {
 		err = flush()
 	}
-	cmp.Or(api.AskedFrom(ctx), new(api.Asked)).Detail += ": " + prose.Count(out.Cleared, "topic")
+	api.AuditSteps(ctx, prose.Count(out.Cleared, "topic"))
 	switch {
 	case out.Cleared == 0:
 	case err != nil:
@@ -176,7 +176,7 @@ func (s *Service) Retained(ctx context.Context, q api.RetainedQuery) (page api.P
 	page.Items = []api.RetainedMessage{}
 	after, err := base64.RawURLEncoding.DecodeString(q.Cursor)
 	if err != nil {
-		return page, fault.Errorf(fault.Invalid, "the cursor does not belong to this list: start again without a cursor")
+		return page, listing.InvalidCursor()
 	}
 	wanted, err := s.ageFilter(q.OlderThan)
 	if err != nil {

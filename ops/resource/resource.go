@@ -145,8 +145,8 @@ func (k *Kind[T]) planEdit(ctx context.Context, p *Plan, name string, next *T) (
 	c := &Change{Object: k.Object(name)}
 	k.planChange(ctx, p, c, next)
 	// A Compare hook may show values that not every reader of the audit log should see.
-	if asked := api.AskedFrom(ctx); asked != nil && k.Compare == nil && len(c.Details) > 0 {
-		asked.Detail = strings.Join(c.Details, "; ")
+	if k.Compare == nil && len(c.Details) > 0 {
+		api.AskedFrom(ctx).Detail = strings.Join(c.Details, "; ")
 	}
 	switch {
 	case c.Err != nil:

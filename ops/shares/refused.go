@@ -76,9 +76,7 @@ func (s *Service) DiscardShareRefused(ctx context.Context, q api.ShareSelection)
 
 // purge discards the waiting messages of a group's filters. It ignores those that arrive after it has counted.
 func (s *Service) purge(ctx context.Context, filters []string) (out connectorapi.Moved, err error) {
-	defer func() {
-		cmp.Or(api.AskedFrom(ctx), new(api.Asked)).Detail += fmt.Sprint(": ", out.Messages)
-	}()
+	defer func() { api.AuditSteps(ctx, fmt.Sprint(out.Messages)) }()
 	for _, filter := range filters {
 		trim, err := s.Store.PlanSharePurge(filter)
 		if err == nil && len(trim.Sessions) > 0 {

@@ -264,7 +264,6 @@ func findTokenID(all []*logpb.Token, which string) string {
 
 // setAuditSubject overwrites the subject and detail of the current request's audit record.
 func setAuditSubject(ctx context.Context, subject, detail string) {
-	if a := api.AskedFrom(ctx); a != nil {
-		a.Subject, a.Detail = tenancy.Subject(api.TenantFrom(ctx), subject), detail
-	}
+	a := api.AskedFrom(ctx)
+	a.Subject, a.Detail = tenancy.Subject(api.TenantFrom(ctx), subject), detail
 }
