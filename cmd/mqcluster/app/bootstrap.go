@@ -78,7 +78,7 @@ func (a *App) serveProbesWhile(ctx context.Context, cfg *config.Config, log *slo
 	} else {
 		defer probes.Close()
 	}
-	stop := runInBackground(context.WithoutCancel(ctx), func(ctx context.Context) {
+	stop := cli.RunInBackground(context.WithoutCancel(ctx), func(ctx context.Context) {
 		newSystemdNotifier(a.Env, log).notifyWhilePending(ctx.Done(), n)
 	})
 	defer stop()

@@ -67,16 +67,14 @@ func delayedClearCommand(r *cli.Remote) *cobra.Command {
 		Long: `Deletes the delayed messages that delayed list shows for the same filter, so that they are
 never published, and prints how many there were.`,
 		Example: "  mqcluster delayed clear 'lights/#'",
+		PreRun:  func(cmd *cobra.Command, _ []string) { r.SetDefaultTimeout(cmd, bulkTimeout) },
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
 			cancel := c.ClearDelayed
 			if overdue {
 				cancel = c.ClearOverdue
 			}
 			cleared, err := cancel(ctx, args[0])
-			if err == nil && r.JSON() {
-				return r.PrintJSON(cleared)
-			}
-			return r.ShowChange(cleared.Change, err, fmt.Sprintf("delayed messages cancelled: %d", cleared.Cancelled))
+			return r.ShowChangeAs(cleared, cleared.Change, err, fmt.Sprintf("delayed messages cancelled: %d", cleared.Cancelled))
 		}),
 	}
 	cmd.Flags().BoolVar(&overdue, "overdue", false, "cancel only the messages that are overdue")
@@ -90,6 +88,7 @@ func delayedPublishCommand(r *cli.Remote) *cobra.Command {
 		Long: `Publishes the messages that delayed list shows as overdue for the same filter, in the order in
 which they were due. A message whose publisher has lost access stays overdue.`,
 		Example: "  mqcluster delayed publish 'lights/#'",
+		PreRun:  func(cmd *cobra.Command, _ []string) { r.SetDefaultTimeout(cmd, bulkTimeout) },
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
 			done, err := c.PublishOverdue(ctx, args[0])
 			text := fmt.Sprintf("overdue messages published: %d", done.Published)

@@ -113,7 +113,7 @@ func (a *App) watchDrain(ctx context.Context, c *api.Client, disabled bool) (sto
 	if disabled {
 		return func() {}
 	}
-	return runInBackground(ctx, func(ctx context.Context) {
+	return cli.RunInBackground(ctx, func(ctx context.Context) {
 		tick, last := time.Tick(drainPollInterval), ""
 		for {
 			select {

@@ -48,10 +48,9 @@ client until it no longer trusts the old CA.`,
 		if *compromised && len(args) == 0 {
 			return cli.Usagef("--compromised requires a node name: run mqcluster leave NODE --compromised on another node")
 		}
-		if len(args) == 0 && !cmd.Flags().Changed("timeout") {
-			r.Timeout = longTimeout // Only the node knows how long its drain takes.
-		}
-		if len(args) == 1 {
+		if len(args) == 0 {
+			r.SetDefaultTimeout(cmd, longTimeout) // Only the node knows how long its drain takes.
+		} else {
 			request.Node, who = args[0], "node "+args[0]
 		}
 		return r.Call(cmd, func(ctx context.Context, c *api.Client) error {

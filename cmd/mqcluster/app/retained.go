@@ -133,6 +133,7 @@ means standard input.`,
 
 func retainedClearCommand(r *cli.Remote) *cobra.Command {
 	var q api.RetainedCountQuery
+	var bulk bulkFlags
 	cmd := &cobra.Command{
 		Use:   "clear FILTER",
 		Short: "Clear the retained messages that match a filter",
@@ -145,19 +146,19 @@ message expires. A message that is replaced while the command runs is kept.`,
 		Example: `  mqcluster retained clear 'plant/old/#'
   mqcluster retained clear 'ota/#' --older-than 90d --dry-run`,
 	}
-	f := cmd.Flags()
-	f.Var(cli.DurationTextFlag(&q.OlderThan), "older-than", "delete only messages of at least this age, such as 90d")
-	dryRun := f.Bool("dry-run", false, "count the messages, and change nothing")
-	yes := f.Bool("yes", false, "do not ask for confirmation")
+	cmd.Flags().Var(cli.DurationTextFlag(&q.OlderThan), "older-than", "delete only messages of at least this age, such as 90d")
+	bulk.addTo(cmd, "the messages")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if q.Filter = args[0]; !f.Changed("timeout") {
-			r.Timeout = bulkTimeout
-		}
-		if *dryRun || q.OlderThan != "" && !*yes {
+		q.Filter = args[0]
+		r.SetDefaultTimeout(cmd, bulkTimeout)
+		if bulk.dryRun || q.OlderThan != "" && !bulk.yes {
 			counted := time.Now()
 			found, err := cli.Fetch(cmd, r, func(ctx context.Context, c *api.Client) (api.RetainedCount, error) {
 				return c.CountRetained(ctx, q)
 			})
+			if err != nil {
+				return err
+			}
 			what := "no retained message matches: nothing to do"
 			if found.Count > 0 {
 				what = "would clear " + prose.Count(found.Count, "topic")
@@ -165,10 +166,8 @@ message expires. A message that is replaced while the command runs is kept.`,
 			if len(found.Examples) > 0 {
 				what += ", such as " + cli.Printable(found.Examples[0])
 			}
-			if err != nil || *dryRun || found.Count == 0 {
-				return r.ShowChangeAs(api.RetainedCleared{NotApplied: []string{}, Cleared: found.Count}, api.Change{}, err, what)
-			}
-			if err := r.ConfirmByCount("this "+what, "topics", found.Count); err != nil {
+			plan := api.RetainedCleared{NotApplied: []string{}, Cleared: found.Count}
+			if proceed, err := bulk.confirm(r, plan, what, "topics", found.Count); !proceed {
 				return err
 			}
 			q.OlderThan = extendAge(q.OlderThan, time.Since(counted))

@@ -148,7 +148,7 @@ func (a *App) serve(ctx context.Context, running Node, hangups <-chan os.Signal,
 
 // reloadOnSIGHUP reloads the configuration at each signal, in a goroutine that runs until stop is called.
 func reloadOnSIGHUP(ctx context.Context, hangups <-chan os.Signal, running Node, log *slog.Logger) (stop func()) {
-	return runInBackground(context.WithoutCancel(ctx), func(ctx context.Context) {
+	return cli.RunInBackground(context.WithoutCancel(ctx), func(ctx context.Context) {
 		for {
 			select {
 			case <-ctx.Done():
@@ -162,17 +162,6 @@ func reloadOnSIGHUP(ctx context.Context, hangups <-chan os.Signal, running Node,
 			}
 		}
 	})
-}
-
-// runInBackground runs work in a goroutine. stop cancels its context, and waits until it has returned.
-func runInBackground(ctx context.Context, work func(context.Context)) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	wg.Go(func() { work(ctx) })
-	return func() {
-		cancel()
-		wg.Wait()
-	}
 }
 
 // startCommandLine returns the shell command that starts the node with this configuration.

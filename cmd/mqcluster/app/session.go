@@ -44,7 +44,7 @@ mqcluster connector list and mqcluster share list.`,
 			sessions, err := listSessions(ctx, r, c, request, prefix)
 			err = cli.List(&r.Output, sessions, err, "CLIENT USER NODE ADDRESS PROTOCOL SUBSCRIPTIONS MESSAGES BYTES OLDEST AWAY QUEUE", func(s listedSession) []any {
 				oldest, state := describeQueue(s.Queue)
-				return []any{s.Client, s.User, s.Node, s.Address, s.Protocol, s.Subscriptions, s.Queued, cli.Bytes(s.QueuedBytes), oldest, s.awayText(), state}
+				return []any{s.Client, s.User, s.Node, s.Address, s.Protocol, s.Subscriptions, s.Queued, cli.Bytes(s.QueuedBytes), oldest, s.awayText, state}
 			})
 			if err == nil && len(sessions) == 0 && request.User+request.AwayFor != "" {
 				fmt.Fprintln(r.Err, "No session matches.")
@@ -67,21 +67,15 @@ mqcluster connector list and mqcluster share list.`,
 // listedSession is a session as session list prints it.
 type listedSession struct {
 	api.SessionState
-	Away *int64 `json:"away_s,omitempty"` // nil while its client is connected
+	Away     *int64 `json:"away_s,omitempty"` // nil while its client is connected
+	awayText string
 }
 
 func newListedSession(s api.SessionState) listedSession {
 	if s.State != api.SessionAway || s.Since.IsZero() {
-		return listedSession{s, nil}
+		return listedSession{SessionState: s}
 	}
-	return listedSession{s, new(int64(max(time.Since(s.Since), 0).Seconds()))}
-}
-
-func (s listedSession) awayText() string {
-	if s.Away == nil {
-		return ""
-	}
-	return cli.AgeText(s.Since)
+	return listedSession{s, new(int64(max(time.Since(s.Since), 0).Seconds())), cli.AgeText(s.Since)}
 }
 
 // describeQueue returns the age of the oldest message, and a remark if the queue is full or partly counted.

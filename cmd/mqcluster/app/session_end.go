@@ -11,14 +11,11 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/internal/fault"
-	"github.com/mqcluster/mqcluster/internal/units"
 )
-
-// bulkTimeout replaces the default of --timeout in a command that may delete millions of objects.
-const bulkTimeout = 10 * time.Minute
 
 func sessionEndCommand(r *cli.Remote) *cobra.Command {
 	var q api.SessionSelection
+	var bulk bulkFlags
 	cmd := &cobra.Command{
 		Use:   "end [CLIENT]",
 		Short: "Delete a session, or the sessions that clients have abandoned",
@@ -37,8 +34,7 @@ The sessions of connectors, imports and share groups cannot be ended.`,
 	f := cmd.Flags()
 	f.StringVar(&q.User, "user", "", "end the offline sessions of this user")
 	f.Var(cli.DurationTextFlag(&q.AwayFor), "away-for", "end the sessions whose clients have been offline for at least this long, such as 30d")
-	f.BoolVar(&q.DryRun, "dry-run", false, "count what --user and --away-for select, and change nothing")
-	yes := f.Bool("yes", false, "do not ask for confirmation")
+	bulk.addTo(cmd, "what --user and --away-for select")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := cli.NotEmpty(cmd, "user"); err != nil {
 			return err
@@ -47,8 +43,8 @@ The sessions of connectors, imports and share groups cannot be ended.`,
 		case selects == (len(args) == 1):
 			return cli.Usagef("specify either a client ID, or --user, --away-for or both")
 		case selects:
-			return endSessions(cmd, r, q, *yes)
-		case q.DryRun:
+			return endSessions(cmd, r, q, bulk)
+		case bulk.dryRun:
 			return cli.Usagef("--dry-run requires --user or --away-for: to see one session, use mqcluster session show")
 		}
 		return r.Call(cmd, func(ctx context.Context, c *api.Client) error {
@@ -62,21 +58,18 @@ The sessions of connectors, imports and share groups cannot be ended.`,
 	return cmd
 }
 
-// endSessions ends the sessions that q selects. Unless yes is set, it first counts them and asks the operator.
-func endSessions(cmd *cobra.Command, r *cli.Remote, q api.SessionSelection, yes bool) error {
-	if !cmd.Flags().Changed("timeout") {
-		r.Timeout = bulkTimeout
-	}
-	if q.DryRun || !yes {
+// endSessions ends the sessions that q selects. Without --yes, it first counts them and asks the operator.
+func endSessions(cmd *cobra.Command, r *cli.Remote, q api.SessionSelection, bulk bulkFlags) error {
+	r.SetDefaultTimeout(cmd, bulkTimeout)
+	if bulk.dryRun || !bulk.yes {
 		counted := time.Now()
 		found, err := cli.Fetch(cmd, r, func(ctx context.Context, c *api.Client) (api.SessionsEnded, error) {
 			return c.EndSessions(ctx, api.SessionSelection{User: q.User, AwayFor: q.AwayFor, DryRun: true})
 		})
-		what := describeEnded("would end", found)
-		if err != nil || q.DryRun || found.Ended == 0 {
-			return r.ShowChangeAs(found, found.Change, err, what)
+		if err != nil {
+			return err
 		}
-		if err := r.ConfirmByCount("this "+what, "sessions", found.Ended); err != nil {
+		if proceed, err := bulk.confirm(r, found, describeEnded("would end", found), "sessions", found.Ended); !proceed {
 			return err
 		}
 		q.AwayFor = extendAge(q.AwayFor, time.Since(counted))
@@ -93,13 +86,6 @@ func endSessions(cmd *cobra.Command, r *cli.Remote, q api.SessionSelection, yes 
 		stop()
 		return r.ShowChangeAs(ended, ended.Change, err, describeEnded("ended", ended))
 	})
-}
-
-// extendAge adds to the least age of a selection the time that a confirmation took. The selection then includes nothing that
-// was not counted, such as a fleet that lost its network meanwhile. age is the value of a DurationTextFlag.
-func extendAge(age string, elapsed time.Duration) string {
-	least, _ := units.ParseDuration(age) // It is 0 without the flag.
-	return units.FormatDuration(least + elapsed.Truncate(time.Millisecond))
 }
 
 func describeEnded(action string, e api.SessionsEnded) string {

@@ -13,7 +13,7 @@ import (
 )
 
 func sharePurgeCommand(r *cli.Remote) *cobra.Command {
-	var confirm discardFlags
+	var confirm bulkFlags
 	cmd := &cobra.Command{
 		Use:   "purge GROUP",
 		Short: "Discard the messages that wait in a share group",
@@ -22,7 +22,7 @@ deferred ones, after a confirmation. It keeps those that members hold, and those
 set aside. Name a tenant's group in full, such as '$acme:billing'.`,
 		Example: "  mqcluster share purge billing --dry-run\n  mqcluster share purge billing --yes",
 	}
-	confirm.addTo(cmd)
+	confirm.addTo(cmd, "the messages")
 	cmd.RunE = r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
 		if err := api.CheckShareName(args[0]); err != nil {
 			return err
@@ -31,34 +31,22 @@ set aside. Name a tenant's group in full, such as '$acme:billing'.`,
 		if err != nil {
 			return err
 		}
-		return confirm.run(cmd, r, int(g.Waiting), "waiting in share group "+cli.Printable(g.Name), func(ctx context.Context, c *api.Client) error {
+		return confirm.discardCounted(cmd, r, int(g.Waiting), "waiting in share group "+cli.Printable(g.Name), func(ctx context.Context, c *api.Client) error {
 			return settleRefused(ctx, r, c.DiscardShareRefused, api.ShareSelection{Name: g.Name, Backlog: true}, "discarded")
 		})
 	})
 	return cmd
 }
 
-// discardFlags are the flags of a command that discards many messages of share groups.
-type discardFlags struct{ dryRun, yes bool }
-
-func (f *discardFlags) addTo(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "count the messages, and change nothing")
-	cmd.Flags().BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
-}
-
-// run calls discard once the operator has confirmed the count. discard gets a new timeout, because the answer can take long.
-func (f *discardFlags) run(cmd *cobra.Command, r *cli.Remote, count int, which string, discard func(context.Context, *api.Client) error) error {
+// discardCounted calls discard once the operator has confirmed the count. discard gets a new timeout, because the answer can take long.
+func (f *bulkFlags) discardCounted(cmd *cobra.Command, r *cli.Remote, count int, which string, discard func(context.Context, *api.Client) error) error {
 	what := fmt.Sprintf("would discard %s %s", connectors.CountMessages(count), which)
 	if count == 0 {
 		what = "there are no messages " + which + ": nothing to do"
 	}
-	if f.dryRun || count == 0 {
-		return r.Show(connector.Moved{Messages: count}, nil, func() { fmt.Fprintln(r.Out, what) })
+	if proceed, err := f.confirm(r, connector.Moved{Messages: count}, what, "messages", count); !proceed {
+		return err
 	}
-	if !f.yes {
-		if err := r.ConfirmByCount("this "+what, "messages", count); err != nil {
-			return err
-		}
-	}
+	r.SetDefaultTimeout(cmd, bulkTimeout)
 	return r.Call(cmd, discard)
 }

@@ -18,7 +18,7 @@ func shareRefusedCommand(r *cli.Remote) *cobra.Command {
 	var limit int
 	var position uint64
 	var discard, retry, ended bool
-	var confirm discardFlags
+	var confirm bulkFlags
 	var cmd *cobra.Command
 	cmd = &cobra.Command{
 		Use:   "refused [GROUP]",
@@ -68,7 +68,7 @@ no members, after a confirmation.`,
 	cmd.Flags().BoolVar(&discard, "clear", false, "discard the messages")
 	cmd.Flags().BoolVar(&retry, "retry", false, "queue the messages for the workers again")
 	cmd.Flags().BoolVar(&ended, "ended", false, "with --clear: select all groups that have no members")
-	confirm.addTo(cmd)
+	confirm.addTo(cmd, "the messages")
 	cmd.MarkFlagsMutuallyExclusive("clear", "retry", "limit")
 	cmd.MarkFlagsMutuallyExclusive("ended", "position")
 	return cmd
@@ -134,7 +134,7 @@ func eachEnded(ctx context.Context, c *api.Client, f func(api.ShareGroup) error)
 
 // discardEnded discards the refused messages of the share groups that have no members. It leaves a group that has ended, or
 // has set more aside, since they were counted.
-func discardEnded(ctx context.Context, cmd *cobra.Command, r *cli.Remote, c *api.Client, confirm discardFlags) error {
+func discardEnded(ctx context.Context, cmd *cobra.Command, r *cli.Remote, c *api.Client, confirm bulkFlags) error {
 	counted, total := map[string]int64{}, int64(0)
 	err := eachEnded(ctx, c, func(g api.ShareGroup) error {
 		counted[g.Name], total = g.Refused, total+g.Refused
@@ -144,7 +144,7 @@ func discardEnded(ctx context.Context, cmd *cobra.Command, r *cli.Remote, c *api
 	if err != nil {
 		return err
 	}
-	return confirm.run(cmd, r, int(total), "that share groups without members have set aside", func(ctx context.Context, c *api.Client) error {
+	return confirm.discardCounted(cmd, r, int(total), "that share groups without members have set aside", func(ctx context.Context, c *api.Client) error {
 		var sum connector.Moved
 		groups := 0
 		err := eachEnded(ctx, c, func(g api.ShareGroup) error {

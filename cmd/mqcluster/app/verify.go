@@ -43,9 +43,7 @@ another node. The exit code is then also 1 if a segment was damaged or is missin
 	r := a.RemoteFlags(cmd)
 	withHistory := cmd.Flags().Bool("history", false, "also read and check the history segment files of every node")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if !cmd.Flags().Changed("timeout") {
-			r.Timeout = longTimeout // The duration depends on the size of the state.
-		}
+		r.SetDefaultTimeout(cmd, longTimeout) // The duration depends on the size of the state.
 		return r.Call(cmd, func(ctx context.Context, c *api.Client) error {
 			v, err := c.Verify(ctx)
 			if err == nil && *withHistory {

@@ -76,6 +76,13 @@ func (r *Remote) httpsClient() (*api.Client, error) {
 	return api.NewRemoteClient("https://"+u.Host, strings.TrimSpace(string(token)), settings), nil
 }
 
+// SetDefaultTimeout sets r.Timeout for a command that takes long, unless --timeout was given.
+func (r *Remote) SetDefaultTimeout(cmd *cobra.Command, timeout time.Duration) {
+	if !cmd.Flags().Changed("timeout") {
+		r.Timeout = timeout
+	}
+}
+
 // RunE adapts work to cobra's RunE. It runs work inside Call, and passes it the command's arguments.
 func (r *Remote) RunE(work func(context.Context, *api.Client, []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {

@@ -106,20 +106,14 @@ func (p *Progress) Update(format string, args ...any) {
 
 // CountDown shows every second how many objects a long request has left to delete, until stop is called.
 func (p *Progress) CountDown(ctx context.Context, objects string, count func(context.Context) (int, error)) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	wg.Go(func() {
+	return RunInBackground(ctx, func(ctx context.Context) {
+		defer p.Clear()
 		for p.w != nil && backoff.Sleep(ctx, time.Second) {
 			if left, err := count(ctx); err == nil {
 				p.Update("deleting: %d %s left", left, objects)
 			}
 		}
 	})
-	return func() {
-		cancel()
-		wg.Wait()
-		p.Clear()
-	}
 }
 
 // Clear erases the line. It may be called more than once.
@@ -127,6 +121,17 @@ func (p *Progress) Clear() {
 	if p.visible {
 		fmt.Fprint(p.w, "\r\x1b[K")
 		p.visible = false
+	}
+}
+
+// RunInBackground runs work in a goroutine. stop cancels its context, and waits until it has returned.
+func RunInBackground(ctx context.Context, work func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() { work(ctx) })
+	return func() {
+		cancel()
+		wg.Wait()
 	}
 }
 

@@ -43,9 +43,7 @@ If it is interrupted, run it again.`,
 				return err
 			}
 		}
-		if !f.Changed("timeout") {
-			r.Timeout = moveTimeout
-		}
+		r.SetDefaultTimeout(cmd, moveTimeout)
 		return r.Call(cmd, func(ctx context.Context, c *api.Client) error { return runMove(ctx, r, c, q) })
 	}
 	return cmd
