@@ -88,7 +88,6 @@ func (op *Operator) handleStatus(context.Context, cluster.None) (nodeStatus, err
 		Draining: op.drains.phase() != "", Uptime: int64(time.Since(op.Started).Seconds()),
 		CertUntil: op.Identity.NotAfter(), Counters: op.Stats.Counters(),
 		Refusing: op.Node.Refusing(), Closed: op.Node.Closed(), SlowSync: st.SlowSync.Milliseconds(),
-		Listeners: op.listenersWithExpiringCert(), CRLs: op.listenersWithOverdueCRL(), Rejected: op.listenersWithRejectedFiles(),
 		Connectors: op.Connectors.LocalRuns(), Sources: op.Auth.DownBackends(),
 		SnapshotDamaged: st.SnapshotDamage != nil, SelfCheck: op.selfCheckStatus(&st), History: op.History.Status(),
 		MembersFile: op.Members.MembersFileProblem(), ConfigFile: op.Node.ConfigProblem(), SecretID: op.Members.SecretID(),
@@ -96,6 +95,7 @@ func (op *Operator) handleStatus(context.Context, cluster.None) (nodeStatus, err
 	s.Troubles = op.ProblemLog.Troubles(alarm.DeviceName, alarm.SilencedDevices(op.Store.AlarmOptions(), time.Now())...)
 	s.Excluded, s.Lagging, s.TooOld, s.WallOffset = string(st.Excluded), st.Lagging, st.TooOld, st.WallOffset
 	s.Late, s.ReturnsIn = string(st.Late), st.ReturnsIn.Milliseconds()
+	s.Listeners, s.CRLs, s.Rejected = op.checkListenerFiles()
 	s.HashWorkers, s.InvalidCert = op.Auth.HashWorkers(), op.invalidCert()
 	s.DiskFree, s.DiskSize = op.Disk.Space()
 	s.MemoryUsed, s.MemoryLimit = op.Node.Memory()
@@ -226,33 +226,21 @@ func (op *Operator) earliestCAExpiry() (first time.Time) {
 	return first
 }
 
-func (op *Operator) listenersWithOverdueCRL() (all []alarm.Listener) {
-	for _, l := range op.Node.Listeners() {
-		if until, overdue := l.CRLOverdue(time.Now()); overdue {
-			all = append(all, alarm.Listener{Name: l.Name, Until: until})
-		}
-	}
-	return all
-}
-
-// listenersWithRejectedFiles returns the listeners that cannot use their changed TLS files.
-func (op *Operator) listenersWithRejectedFiles() (all []alarm.Listener) {
-	for _, l := range op.Node.Listeners() {
-		if why := l.Rejected(); why != "" {
-			all = append(all, alarm.Listener{Name: l.Name, Problem: why})
-		}
-	}
-	return all
-}
-
-// listenersWithExpiringCert returns the listeners whose certificate file an operator must renew soon.
-func (op *Operator) listenersWithExpiringCert() (all []alarm.Listener) {
+// checkListenerFiles returns the listeners whose certificate file an operator must renew soon, those with an overdue CRL,
+// and those that cannot use their changed TLS files.
+func (op *Operator) checkListenerFiles() (expiring, overdue, rejected []alarm.Listener) {
 	for _, l := range op.Node.Listeners() {
 		if leaf := l.Leaf(); l.FromFile() && leaf != nil && time.Until(leaf.NotAfter) < alarm.ListenerCertWarningPeriod {
-			all = append(all, alarm.Listener{Name: l.Name, Until: leaf.NotAfter})
+			expiring = append(expiring, alarm.Listener{Name: l.Name, Until: leaf.NotAfter})
+		}
+		if until, isOverdue := l.CRLOverdue(time.Now()); isOverdue {
+			overdue = append(overdue, alarm.Listener{Name: l.Name, Until: until})
+		}
+		if why := l.Rejected(); why != "" {
+			rejected = append(rejected, alarm.Listener{Name: l.Name, Problem: why})
 		}
 	}
-	return all
+	return expiring, overdue, rejected
 }
 
 // Overview queries every member, and returns the cluster's nodes, counters, connectors and active alarms.

@@ -27,7 +27,6 @@ import (
 
 // State is the part of fsm.Store that the service reads.
 type State interface {
-	Ahead() time.Duration
 	Backlogs(clients []string) ([]fsm.Backlog, error)
 	Briefs(names []string) []fsm.SessionBrief
 	Connectors() map[string]*logpb.Connector

@@ -12,6 +12,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/ops/change"
 	"github.com/mqcluster/mqcluster/ops/messages"
 	"github.com/mqcluster/mqcluster/test/support/opstest"
 )
@@ -24,7 +25,7 @@ func TestLongNames(t *testing.T) {
 		name := fmt.Sprintf("%02d%s", i, strings.Repeat("x", 60_000))
 		items = append(items, &logpb.Item{Kind: &logpb.Item_Claim{Claim: &logpb.Claim{Client: name, Protocol: 5, Expiry: 3600}}})
 	}
-	svc := &Service{Store: opstest.StoreWith(t, items...)}
+	svc := serviceWith(t, items...)
 	all, q := 0, api.SessionQuery{Limit: 1000}
 	for pages := 0; ; pages++ {
 		p, err := svc.SessionPage(t.Context(), q)
@@ -55,7 +56,7 @@ func TestSessionsByQueue(t *testing.T) {
 	for _, topic := range []string{"b", "c", "b"} {
 		items = append(items, messages.PublishItem(api.Message{Topic: topic, Payload: []byte("x"), QoS: 1}))
 	}
-	svc := &Service{Store: opstest.StoreWith(t, items...)}
+	svc := serviceWith(t, items...)
 	list, err := svc.SessionPage(t.Context(), api.SessionQuery{Sort: "queue", Limit: 10})
 	if err != nil {
 		t.Fatal(err)
@@ -91,4 +92,10 @@ func TestRecordedCursorOfASessionIsShown(t *testing.T) {
 	if got.Cursor != "4711.3" {
 		t.Errorf("the cursor is %q", got.Cursor)
 	}
+}
+
+// serviceWith returns a service that reads the state after these items.
+func serviceWith(t *testing.T, items ...*logpb.Item) *Service {
+	store := opstest.StoreWith(t, items...)
+	return &Service{Store: store, Changes: &change.Service{Store: store}}
 }

@@ -2,7 +2,6 @@ package clients
 
 import (
 	"errors"
-	"time"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/fsm"
@@ -29,13 +28,8 @@ type expiryScan struct {
 	bytesLeft int
 }
 
-// clusterTime estimates the cluster time. Only log entries advance the store's time, and an idle cluster has none.
-func (s *Service) clusterTime() int64 {
-	return max(s.Store.Stamp(), time.Now().Add(-s.Store.Ahead()).UnixMilli())
-}
-
 func (s *Service) newExpiryScan(view fsm.View) *expiryScan {
-	return &expiryScan{store: s.Store, view: view, now: s.clusterTime(), bytesLeft: maxExpiryScanBytes}
+	return &expiryScan{store: s.Store, view: view, now: s.Changes.ClusterTime(), bytesLeft: maxExpiryScanBytes}
 }
 
 func (e *expiryScan) charge(q fsm.Queued) { e.bytesLeft -= max(q.Message.Size(), minScanCost) }

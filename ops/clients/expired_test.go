@@ -12,7 +12,6 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/ops/messages"
-	"github.com/mqcluster/mqcluster/test/support/opstest"
 )
 
 func TestExpiredMessagesAreNotQueued(t *testing.T) {
@@ -43,7 +42,7 @@ func TestExpiredMessagesAreNotQueued(t *testing.T) {
 				items = append(items, &logpb.Item{Kind: &logpb.Item_Release{Release: release}})
 			}
 		}
-		svc := &Service{Store: opstest.StoreWith(t, items...)}
+		svc := serviceWith(t, items...)
 		time.Sleep(1001 * time.Millisecond) // advances synctest's clock
 
 		list, err := svc.SessionPage(t.Context(), api.SessionQuery{Limit: 10})

@@ -5,15 +5,14 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
-	"github.com/mqcluster/mqcluster/test/support/opstest"
 )
 
 func TestImportedQueueIsNotASubscription(t *testing.T) {
-	svc := &Service{Store: opstest.StoreWith(t, &logpb.Item{Kind: &logpb.Item_SessionPut{SessionPut: &logpb.SessionPut{
+	svc := serviceWith(t, &logpb.Item{Kind: &logpb.Item_SessionPut{SessionPut: &logpb.SessionPut{
 		Client: "dev", Protocol: 5, Expiry: 3600, Remaining: 3600,
 		Subscriptions: []*logpb.Subscription{{Filter: "down", Qos: 1}},
 		Deposits:      []*logpb.Deposit{{Topic: "down", Qos: 1}, {Topic: "down", Qos: 1, Subscription: 7}},
-	}}})}
+	}}})
 	if stored := svc.Store.Session("dev").GetSubscriptions(); len(stored) != 3 {
 		t.Fatalf("the stored subscriptions are %v", stored)
 	}

@@ -1,6 +1,7 @@
 package clients
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -107,7 +108,7 @@ func (s *Service) requireAdminIfInternal(ctx context.Context, client string) err
 
 // isWorker reports whether sess is that of a client with a shared subscription.
 func isWorker(sess *logpb.Session) bool {
-	brief := fsm.SessionBrief{Client: sess.Client, User: sess.User}
+	brief := fsm.SessionBrief{Client: sess.Client, User: sess.User, Address: sess.Address}
 	return !brief.IsInternal() && slices.ContainsFunc(sess.Subscriptions, func(sub *logpb.SessionSubscription) bool {
 		_, _, isShared := topics.SplitShared(sub.Subscription.Filter)
 		return isShared && !fsm.IsDeposit(sub.Subscription.Filter)
@@ -185,23 +186,13 @@ func (s *Service) Counts(internal []fsm.SessionBrief) api.Counts {
 	}
 }
 
-func checkSessionState(state string) error {
-	if state != "" && state != api.SessionConnected && state != api.SessionAway {
-		return fault.Errorf(fault.Invalid, "state is %q: use connected or away", state)
-	}
-	return nil
-}
-
 // SessionPage returns a page of the clients' sessions with their queue sizes, by client ID or in q.Sort order.
 func (s *Service) SessionPage(ctx context.Context, q api.SessionQuery) (api.Page[api.SessionState], error) {
-	if err := checkSessionState(q.State); err != nil {
-		return api.Page[api.SessionState]{}, err
-	}
 	away, err := listing.ParseAge("away_for", q.AwayFor)
-	if err != nil {
+	if err = cmp.Or(listing.CheckChoice("state", q.State, api.SessionConnected, api.SessionAway), err); err != nil {
 		return api.Page[api.SessionState]{}, err
 	}
-	part, now := strings.ToLower(q.Search), s.clusterTime()
+	part, now := strings.ToLower(q.Search), s.Changes.ClusterTime()
 	keep := func(sess fsm.SessionBrief) (api.SessionState, bool) {
 		state := s.SessionState(sess)
 		id, listed := listing.Client(ctx, sess.Client)

@@ -19,7 +19,6 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/natural"
-	"github.com/mqcluster/mqcluster/internal/units"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 	"github.com/mqcluster/mqcluster/ops/listing"
 )
@@ -80,7 +79,7 @@ type deviceListing struct {
 	policy     *auth.Policy
 	watch      *alarm.DeviceWatch
 	now        time.Time
-	offlineFor time.Duration
+	offlineFor int64 // ms
 	after      *sortPosition
 
 	counts     api.DeviceCounts
@@ -116,10 +115,8 @@ func newDeviceListing(q api.DeviceQuery, policy *auth.Policy, watch *alarm.Devic
 	if q.State == api.DeviceOnline && q.OfflineFor != "" {
 		return nil, fault.Errorf(fault.Invalid, "an online device has not been offline for any duration: omit the state or the offline duration")
 	}
-	if q.OfflineFor != "" {
-		if l.offlineFor, err = units.ParseDuration(q.OfflineFor); err != nil || l.offlineFor < 0 {
-			return nil, fault.Errorf(fault.Invalid, "offline_for is %.80q: use a duration such as 90m or 3d", q.OfflineFor)
-		}
+	if l.offlineFor, err = listing.ParseAge("offline_for", q.OfflineFor); err != nil {
+		return nil, err
 	}
 	if q.Cursor != "" {
 		l.after = new(sortPosition)
@@ -180,7 +177,7 @@ func (l *deviceListing) countAndMatch(d deviceRow) bool {
 	case l.State != "" && l.State != api.DeviceQueued && !isInState:
 	case l.Reason != "" && (d.DisconnectedAt == 0 || fsm.DisconnectReason(d.Reason).String() != l.Reason):
 	// An imported session that has not connected counts as offline since its import.
-	case l.OfflineFor != "" && (d.Online() || l.now.Sub(time.UnixMilli(cmp.Or(d.DisconnectedAt, d.FirstSeen))) < l.offlineFor):
+	case l.OfflineFor != "" && (d.Online() || l.now.UnixMilli()-cmp.Or(d.DisconnectedAt, d.FirstSeen) < l.offlineFor):
 	default:
 		return true
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/ops/change"
 	"github.com/mqcluster/mqcluster/ops/clients"
 	"github.com/mqcluster/mqcluster/ops/messages"
 	"github.com/mqcluster/mqcluster/test/support/opstest"
@@ -31,7 +32,7 @@ func offlineItem(client string, remaining uint32) *logpb.Item {
 
 func serviceWith(t *testing.T, items ...*logpb.Item) *Service {
 	store := opstest.StoreWith(t, items...)
-	return &Service{Store: store, Clients: &clients.Service{Store: store}}
+	return &Service{Store: store, Clients: &clients.Service{Store: store, Changes: &change.Service{Store: store}}}
 }
 
 func pageWithSessions(t *testing.T, svc *Service, q api.DeviceQuery) api.DevicePage {

@@ -96,6 +96,19 @@ func (s *Service) CancelDelayed(ctx context.Context, position string) (api.Chang
 	return s.Changes.Commit(ctx, &logpb.Item{Kind: &logpb.Item_DelayedCancel{DelayedCancel: cancel}})
 }
 
+// selectDelayed catches up with the leader, and calls f for the caller's delayed messages that match a filter.
+func (s *Service) selectDelayed(ctx context.Context, filter string, onlyOverdue bool, f func(*logpb.Delayed)) error {
+	if err := cmp.Or(checkDelayedFilter(filter), s.Changes.CatchUp(ctx)); err != nil {
+		return err
+	}
+	return s.Store.EachDelayed(0, 0, func(d *logpb.Delayed) bool {
+		if (d.Overdue || !onlyOverdue) && topics.Match(filter, d.Topic) && listing.Includes(ctx, d.Tenant) {
+			f(d)
+		}
+		return true
+	})
+}
+
 // ClearDelayed cancels the delayed messages whose topics match a filter. It does not count those that are published meanwhile.
 func (s *Service) ClearDelayed(ctx context.Context, filter string) (api.DelayedCleared, error) {
 	return s.clearDelayed(ctx, filter, false)
@@ -108,15 +121,9 @@ func (s *Service) ClearOverdue(ctx context.Context, filter string) (api.DelayedC
 
 func (s *Service) clearDelayed(ctx context.Context, filter string, onlyOverdue bool) (out api.DelayedCleared, err error) {
 	out.NotApplied = []string{}
-	if err := cmp.Or(checkDelayedFilter(filter), s.Changes.CatchUp(ctx)); err != nil {
-		return out, err
-	}
 	var cancels []*logpb.Item
-	err = s.Store.EachDelayed(0, 0, func(d *logpb.Delayed) bool {
-		if (d.Overdue || !onlyOverdue) && topics.Match(filter, d.Topic) && listing.Includes(ctx, d.Tenant) {
-			cancels = append(cancels, &logpb.Item{Kind: &logpb.Item_DelayedCancel{DelayedCancel: &logpb.DelayedCancel{Pos: d.Pos}}})
-		}
-		return true
+	err = s.selectDelayed(ctx, filter, onlyOverdue, func(d *logpb.Delayed) {
+		cancels = append(cancels, &logpb.Item{Kind: &logpb.Item_DelayedCancel{DelayedCancel: &logpb.DelayedCancel{Pos: d.Pos}}})
 	})
 	if err != nil || len(cancels) == 0 {
 		return out, err
@@ -148,22 +155,16 @@ const (
 // PublishOverdue publishes the overdue messages whose topics match a filter, in the order in which they were due.
 func (s *Service) PublishOverdue(ctx context.Context, filter string) (out api.DelayedPublished, err error) {
 	out.NotApplied = []string{}
-	if err := cmp.Or(checkDelayedFilter(filter), s.checkDiskSpace(), s.Changes.CatchUp(ctx)); err != nil {
-		return out, err
-	}
 	var steps [][]uint64
 	room := 0
-	err = s.Store.EachDelayed(0, 0, func(d *logpb.Delayed) bool {
-		if d.Overdue && topics.Match(filter, d.Topic) && listing.Includes(ctx, d.Tenant) {
-			if room <= 0 || len(steps[len(steps)-1]) == maxPublishStep {
-				steps, room = append(steps, nil), maxPublishStepBytes
-			}
-			steps[len(steps)-1] = append(steps[len(steps)-1], d.Pos)
-			room -= len(d.Payload)
+	err = s.selectDelayed(ctx, filter, true, func(d *logpb.Delayed) {
+		if room <= 0 || len(steps[len(steps)-1]) == maxPublishStep {
+			steps, room = append(steps, nil), maxPublishStepBytes
 		}
-		return true
+		steps[len(steps)-1] = append(steps[len(steps)-1], d.Pos)
+		room -= len(d.Payload)
 	})
-	if err != nil || len(steps) == 0 {
+	if err = cmp.Or(err, s.checkDiskSpace()); err != nil || len(steps) == 0 {
 		return out, err
 	}
 	defer func() { api.AuditSteps(ctx, fmt.Sprint("messages: ", out.Published)) }()

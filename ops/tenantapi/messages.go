@@ -21,8 +21,8 @@ func (d Deps) addMessages(o *api.Operations) {
 	o.Retained, o.RetainedAt, o.ClearRetained = do(d, scope.retained), do(d, scope.retainedAt), do(d, scope.clearRetained)
 	o.RecordedMessages, o.Tail = do(d, scope.recordedMessages), d.tail
 	o.Request, o.ListDelayed, o.CancelDelayed = do(d, scope.request), do(d, scope.listDelayed), unchanged(d, d.Park.CancelDelayed)
-	o.ClearOverdue, o.PublishOverdue = do(d, scope.clearOverdue), do(d, scope.publishOverdue)
-	o.ClearDelayed, o.CountRetained = do(d, scope.clearDelayed), do(d, scope.countRetained)
+	o.ClearOverdue, o.PublishOverdue = ofDelayed(d, d.Park.ClearOverdue), ofDelayed(d, d.Park.PublishOverdue)
+	o.ClearDelayed, o.CountRetained = ofDelayed(d, d.Park.ClearDelayed), do(d, scope.countRetained)
 	o.ClearOldRetained = do(d, scope.clearOldRetained)
 }
 
@@ -144,16 +144,11 @@ func (s scope) listDelayed(ctx context.Context, q api.DelayedQuery) (api.Page[ap
 	return page, err
 }
 
-func (s scope) clearDelayed(ctx context.Context, filter string) (api.DelayedCleared, error) {
-	return s.Park.ClearDelayed(ctx, s.delayedFilter(filter))
-}
-
-func (s scope) clearOverdue(ctx context.Context, filter string) (api.DelayedCleared, error) {
-	return s.Park.ClearOverdue(ctx, s.delayedFilter(filter))
-}
-
-func (s scope) publishOverdue(ctx context.Context, filter string) (api.DelayedPublished, error) {
-	return s.Park.PublishOverdue(ctx, s.delayedFilter(filter))
+// ofDelayed adapts an operation whose request is a filter for delayed messages.
+func ofDelayed[A any](d Deps, operation api.Do[string, A]) api.Do[string, A] {
+	return do(d, func(s scope, ctx context.Context, filter string) (A, error) {
+		return operation(ctx, s.delayedFilter(filter))
+	})
 }
 
 func (s scope) delayedFilter(short string) string {
