@@ -81,3 +81,16 @@ func TestOnlyWhatWasCountedIsDeleted(t *testing.T) {
 		}
 	}
 }
+
+func TestDelayedClearFailsIfNotAppliedEverywhere(t *testing.T) {
+	run := verbsWith(t, strings.NewReader(""), func(o *api.Operations) {
+		o.ClearDelayed = func(context.Context, string) (api.DelayedCleared, error) {
+			return api.DelayedCleared{Change: api.Change{Index: 7, NotApplied: []string{"n2"}}, Cancelled: 1}, nil
+		}
+	})
+	for _, format := range []string{"table", "json"} {
+		if _, errs, code := run("delayed", "clear", "#", "-o", format); code != 1 || !strings.Contains(errs, "not yet applied on n2") {
+			t.Errorf("-o %s: exit code %d: %s", format, code, errs)
+		}
+	}
+}
