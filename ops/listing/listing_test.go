@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/ops/change"
 	"github.com/mqcluster/mqcluster/ops/clients"
 	"github.com/mqcluster/mqcluster/ops/messages"
 	"github.com/mqcluster/mqcluster/test/support/opstest"
@@ -24,7 +25,7 @@ func TestListsEndWithWhoAsks(t *testing.T) {
 			messages.PublishItem(api.Message{Topic: "t/" + name, Payload: []byte("x"), Retain: true}))
 	}
 	store := opstest.StoreWith(t, items...)
-	sessions, retained := &clients.Service{Store: store}, &messages.Service{Store: store}
+	sessions, retained := &clients.Service{Store: store, Changes: &change.Service{Store: store}}, &messages.Service{Store: store}
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
 	for name, list := range map[string]func(context.Context) (int, error){
