@@ -7,7 +7,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mqcluster/mqcluster/alarm/prose"
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/api/connector"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
@@ -95,7 +94,12 @@ func ShowMoved(r *cli.Remote, sum connector.Moved, err error, state string, prin
 }
 
 // CountMessages returns a text such as "2 messages".
-func CountMessages(n int) string { return prose.Count(n, "message") }
+func CountMessages(n int) string {
+	if n == 1 {
+		return "1 message"
+	}
+	return fmt.Sprintf("%d messages", n)
+}
 
 func refusedCommand(r *cli.Remote) *cobra.Command {
 	var limit int
