@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
@@ -323,9 +324,10 @@ func (p *historyReplay) enqueueNext(w replayWriter, window int) bool {
 			return true
 		}
 		if gap := r.Gap || lost; gap && p.ready.len() > 0 {
-			p.ready.at(0).Gap, p.ready.at(0).GapReason = true, r.GapReason
+			next := p.ready.at(0)
+			next.Gap, next.GapReason = true, cmp.Or(next.GapReason, r.GapReason)
 		} else if gap {
-			p.head.Gap, p.head.GapReason = true, r.GapReason
+			p.head.Gap, p.head.GapReason = true, cmp.Or(p.head.GapReason, r.GapReason)
 		}
 		p.scheduleProgress()
 	}

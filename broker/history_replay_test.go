@@ -331,6 +331,17 @@ func testPlaybackOfMessagesThatDoNotFit(t *testing.T) {
 	small.wantPlayed("gap a", "gap b")
 	large := connect(t, c.nodes[0], 4, "large").subscribe(sub(everything, 1))
 	large.wantPlayed(strings.Repeat("x", 200), "a", "gap b")
+
+	// The message after one that does not fit keeps the reason of its own gap.
+	h := &c.nodes[0].history
+	h.mu.Lock()
+	h.records[3].GapReason = "lost"
+	h.mu.Unlock()
+	late := connect(t, c.nodes[0], 5, "late").subscribe(sub(everything, 1))
+	late.wantPlayed(strings.Repeat("x", 200), "a")
+	if got := late.message().Properties.User; len(got) != 1 || got[0].Val != "lost" {
+		t.Errorf("the message after the gap has the user properties %v", got)
+	}
 }
 
 func TestPlaybackPermissions(t *testing.T) { onVirtualTime(t, testPlaybackPermissions) }
