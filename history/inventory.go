@@ -25,7 +25,7 @@ type inventory struct {
 
 	missingSince map[string]time.Time
 	closedSince  map[segmentID]time.Time
-	lost         map[fsm.StreamID]uint64
+	reported     *fsm.Catalogue // whose losses were last reported
 }
 
 // reconcileFiles deletes the files of dropped segments, evicts files if space is low, and plans fetches.
@@ -129,25 +129,37 @@ func (v *inventory) updateUnsealedSince(closed []*fsm.Segment) {
 
 // reportLosses logs the records that have become gaps since the last call, and sets GapAt in the status.
 func (v *inventory) reportLosses(c *fsm.Catalogue) {
-	lost := make(map[fsm.StreamID]uint64, len(c.Streams))
+	before := cmp.Or(v.reported, c)
+	v.reported = c
 	for _, stream := range c.Streams {
-		lost[stream.ID] = stream.Lost
-		if v.lost == nil || stream.Lost <= v.lost[stream.ID] {
+		old := cmp.Or(before.Stream(stream.ID), &fsm.Stream{})
+		if stream.Lost <= old.Lost {
 			continue
 		}
 		v.mu.Lock()
 		v.status.GapAt = time.Now()
 		v.mu.Unlock()
-		args := []any{"history", stream.History, "kind", stream.ID.Kind().String(), "records", stream.Lost - v.lost[stream.ID]}
-		gaps := slices.DeleteFunc(slices.Concat(stream.Segments, stream.Skips), func(seg *fsm.Segment) bool { return seg.State != fsm.SegmentGap || seg.Count == 0 })
-		if len(gaps) > 0 {
-			seg := slices.MaxFunc(gaps, func(a, b *fsm.Segment) int { return a.Last.Compare(b.Last) })
-			if seg.Count > stream.Lost-v.lost[stream.ID] && slices.Contains(stream.Skips, seg) {
-				continue // A skip grows every second, and is logged only when it begins.
-			}
-			args = append(args, "newest_gap_from", time.UnixMilli(seg.FirstTime), "newest_gap_to", time.UnixMilli(seg.LastTime), "reason", seg.Gap.Describe())
+		args := []any{"history", stream.History, "kind", stream.ID.Kind().String(), "records", stream.Lost - old.Lost}
+		if gap := newGap(old, stream); gap != nil {
+			args = append(args, "newest_gap_from", time.UnixMilli(gap.FirstTime), "newest_gap_to", time.UnixMilli(gap.LastTime), "reason", gap.Gap.Describe())
+		} else if !slices.Equal(old.Skips, stream.Skips) {
+			continue // A skip grows every second, and is logged only when it begins.
 		}
 		v.log.Warn("recorded history was lost, and readers see a gap in its place", args...)
 	}
-	v.lost = lost
+}
+
+// newGap returns the newest gap of lost records that old does not have, or else a skip that has begun, or nil.
+func newGap(old, stream *fsm.Stream) *fsm.Segment {
+	for _, seg := range slices.Backward(stream.Segments) {
+		if seg.State == fsm.SegmentGap && seg.Count > 0 && !slices.Contains(old.Segments, seg) {
+			return seg
+		}
+	}
+	for _, skip := range slices.Backward(stream.Skips) {
+		if !slices.ContainsFunc(old.Skips, func(o *fsm.Segment) bool { return o.Gap == skip.Gap && o.LastTime >= skip.FirstTime }) {
+			return skip
+		}
+	}
+	return nil
 }
