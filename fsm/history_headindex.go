@@ -16,6 +16,9 @@ const (
 	maxIndexBytes = 16 << 20
 	// topicOverhead estimates the memory of an indexed topic, without its text and its blocks.
 	topicOverhead = 96
+	// indexedHeads times maxOpenBytes bounds the closed segments that keep their index. Any number can wait to be
+	// sealed, so the others are read without one.
+	indexedHeads = 3
 )
 
 // headIndex maps each topic of an unsealed history segment to the blocks of records that contain it. It is only
@@ -43,6 +46,20 @@ type indexedTopic struct {
 }
 
 func newHeadIndex() *headIndex { return &headIndex{byName: map[string]*indexedTopic{}} }
+
+// mayIndexClosed reports whether the segment that was last added to closedBytes may have an index.
+func (all *streamSet) mayIndexClosed() bool { return all.closedBytes <= indexedHeads*all.maxOpen }
+
+// IsIndexed reports whether a scan of an unsealed segment can skip the records of other topics without reading them.
+func (s *Segment) IsIndexed() bool { return s.index != nil }
+
+// scanIndex returns the index of an unsealed segment, or else one with a single block that every lookup reads.
+func (s *Segment) scanIndex() *headIndex {
+	if s.IsIndexed() {
+		return s.index
+	}
+	return &headIndex{blocks: []indexBlock{{s.First, s.FirstTime}}, others: indexedTopic{blocks: []uint32{0}}}
+}
 
 func (x *headIndex) add(r Record, size uint64) {
 	x.mu.Lock()

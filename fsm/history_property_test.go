@@ -72,7 +72,7 @@ func checkStreams(t testing.TB, store *Store) {
 	if keys := slices.DeleteFunc(historyKeys(t, store), func(line string) bool { return line[1] != keyRecord }); len(keys) != stored {
 		t.Fatalf("%d records are stored, and the catalogue lists %d", len(keys), stored)
 	}
-	if all := &store.state.histories.streams; all.openBytes+all.closedBytes != c.UnsealedBytes() || c.UnsealedBytes() > stallFactor*all.maxOpen {
+	if all := &store.state.histories.streams; all.openBytes+all.closedBytes != c.UnsealedBytes() {
 		t.Fatalf("%d bytes are unsealed, and %d + %d are counted", c.UnsealedBytes(), all.openBytes, all.closedBytes)
 	}
 }

@@ -85,7 +85,7 @@ func (p *pebbleSnapshot) scanSegment(seg *Segment, q Scan, yield func(Record) bo
 	if q.Topic == "" && !strings.ContainsAny(q.Filter, "+#") {
 		q.Topic = q.Filter
 	}
-	blocks, _ := seg.index.snapshot()
+	blocks, _ := seg.scanIndex().snapshot()
 	lo, hi := q.blockRange(blocks)
 	if lo >= hi || q.From.Compare(q.To) > 0 {
 		return nil
@@ -130,7 +130,7 @@ func (s *blockScanner) scanBlocks(lo, hi int) error {
 			block = hi - 1 - n
 		}
 		if candidates == nil && (s.Topic != "" || s.Filter != "" && s.misses >= maxMissesBeforeIndex) {
-			candidates = s.seg.index.candidateBlocks(&s.Scan, lo, hi)
+			candidates = s.seg.scanIndex().candidateBlocks(&s.Scan, lo, hi)
 		}
 		if candidates != nil && !candidates[block-lo] {
 			continue

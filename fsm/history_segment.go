@@ -17,8 +17,8 @@ const (
 	// maxOpenBytes bounds all heads together: when they reach it, the largest is closed. Small
 	// volumes get a lower bound; see FitHeads.
 	maxOpenBytes = 64 << 20
-	// stallFactor times maxOpenBytes bounds the records in the state. Beyond that, sealing has
-	// stalled, and the oldest closed segment becomes a gap.
+	// Below LevelV070, stallFactor times maxOpenBytes bounds the records in the state. Beyond that,
+	// the oldest closed segment becomes a gap.
 	stallFactor = 4
 	// maxClockStep is how far, in ms, the clock may go back before record times follow it.
 	maxClockStep = 60_000
@@ -102,8 +102,8 @@ func (s *mutableStream) bytesWithReceipts() uint64 {
 	return s.Bytes
 }
 
-// limitUnsealedBytes bounds the stream records in Pebble. It closes the largest heads and, if sealing has
-// stalled, turns the oldest closed segments into gaps.
+// limitUnsealedBytes closes the largest heads. From LevelV070, only the disks limit the closed segments, and the
+// leader drops them when the space runs out.
 func (ht *historyTable) limitUnsealedBytes() {
 	all := &ht.streams
 	for all.openBytes >= min(all.maxOpen, all.fittedOpen) {
@@ -115,7 +115,7 @@ func (ht *historyTable) limitUnsealedBytes() {
 		}
 		ht.closeHead(largest)
 	}
-	for all.openBytes+all.closedBytes > stallFactor*all.maxOpen {
+	for ht.reached < LevelV070 && all.openBytes+all.closedBytes > stallFactor*all.maxOpen {
 		s, i := all.oldestClosedSegment()
 		ht.replaceWithGap(s, i, GapStalled)
 	}
@@ -140,6 +140,9 @@ func (ht *historyTable) closeHead(s *mutableStream) {
 	seg.State, s.Head = SegmentClosed, Segment{}
 	ht.streams.openBytes -= seg.Bytes
 	ht.streams.closedBytes += seg.Bytes
+	if !ht.streams.mayIndexClosed() {
+		seg.index = nil
+	}
 	s.Segments = append(s.Segments, &seg) // readers never look beyond the length that they have
 	ht.putSegment(s, &seg)
 	if s.messages != nil {

@@ -269,7 +269,7 @@ func (ht *historyTable) finishLoadingStreams(db pebble.Reader) error {
 			}
 			s.Count += seg.Count
 			s.Bytes += seg.Size()
-			if seg.isInState() {
+			if seg.State == SegmentOpen || seg.State == SegmentClosed && all.mayIndexClosed() {
 				if err := rebuildTopicIndex(db, seg); err != nil {
 					return fmt.Errorf("history segment %s of stream %d: %w", seg.First, s.ID, err)
 				}

@@ -136,7 +136,7 @@ type Segment struct {
 
 	// Retention uses cluster time, so that a wrong clock cannot erase a history.
 	firstClusterTime, lastClusterTime int64
-	index                             *headIndex // while the records are in the state
+	index                             *headIndex // while the records are in the state; see indexedHeads
 }
 
 // Size returns the bytes that count towards the stream's limit.
@@ -301,7 +301,7 @@ func (c *Catalogue) UnsealedBytes() (n uint64) {
 // IndexBytes estimates the memory that the topic indexes of unsealed segments use.
 func (c *Catalogue) IndexBytes() (n uint64) {
 	for _, seg := range c.unsealedSegments() {
-		n += seg.index.memoryBytes()
+		n += seg.scanIndex().memoryBytes()
 	}
 	return n
 }

@@ -374,8 +374,35 @@ func withSmallHeads(s *Store, bytes uint64) *Store {
 	return s
 }
 
-func TestStalledSealingLeavesOneGap(t *testing.T) {
+// However many records wait to be sealed, all can be read, and their indexes take no more memory.
+func TestStalledSealingLosesNothing(t *testing.T) {
 	r := newTape(t)
+	withSmallHeads(r.store, 4000)
+	id := r.defineHistory(&logpb.HistoryPut{Name: "h", Filters: []string{"a/+"}})
+	r.fill("a/1", 40)
+	indexBytes := r.store.Catalogue().IndexBytes()
+	for range 80 {
+		r.fill("a/1", 1)
+		r.fill("a/2", 1)
+	}
+	c := r.store.Catalogue()
+	if s := c.Stream(id); s.Lost != 0 || s.Count != 200 || c.UnsealedBytes() < 5*stallFactor*4000 {
+		t.Errorf("the stream is %+v", s)
+	}
+	if c.IndexBytes() > indexBytes {
+		t.Errorf("the indexes have grown from %d to %d bytes", indexBytes, c.IndexBytes())
+	}
+	all := scanUnsealed(t, r.store, id, Scan{})
+	for q, want := range map[Scan]int{{Topic: "a/2"}: 80, {Filter: "+/1", Reverse: true}: 120, {From: all[101].Offset, To: all[110].Offset}: 10} {
+		if got := len(scanUnsealed(t, r.store, id, q)); got != want {
+			t.Errorf("%+v finds %d records, want %d", q, got, want)
+		}
+	}
+	checkStreams(t, r.store)
+}
+
+func TestStalledSealingLeavesOneGapAtAnOlderLevel(t *testing.T) {
+	r := newTapeAt(t, levelV060)
 	withSmallHeads(r.store, 4000)
 	id := r.defineHistory(&logpb.HistoryPut{Name: "h", Filters: []string{"a"}})
 	r.fill("a", 10)

@@ -6,7 +6,7 @@
 // list of streams and their segments. This package does the file work, in background jobs:
 //
 //	write.go      writes closed segments to files
-//	seal.go       on the leader, seals a segment once a majority has written the same records
+//	seal.go       on the leader, seals a segment once a majority has written the same records, or drops it for lack of space
 //	inventory.go  deletes the files that the catalogue has dropped, and finds missing ones
 //	space.go      evicts the oldest files before the disk gets low
 //	repair.go     fetches missing and damaged files from other nodes
@@ -69,6 +69,8 @@ type State interface {
 	HeadBytes() uint64
 	HistoryView() *fsm.HistoryView
 	QoS0History(topic string) *fsm.History
+	Reached() uint32
+	Stored() (messages, bytes int64, ok bool)
 }
 
 // Deps are the dependencies of a Service. Disk, Logger and Registerer are optional.
@@ -92,7 +94,7 @@ type Service struct {
 	dir       directory
 
 	writtenRPC    *cluster.RPC[cluster.None, []writtenSegment]
-	diskLowRPC    *cluster.RPC[cluster.None, bool]
+	diskLowRPC    *cluster.RPC[diskLowRequest, bool]
 	copyStatesRPC *cluster.RPC[[]string, []copyState]
 	chunkRPC      *cluster.RPC[chunkRequest, chunk]
 	recheckRPC    *cluster.RPC[string, cluster.None]

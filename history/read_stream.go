@@ -103,7 +103,12 @@ func (s *streamReader) yieldSegment(i int) bool {
 	case seg.State == fsm.SegmentSealed:
 		return s.yieldSealed(withFileName(seg))
 	}
-	more, err := s.yieldRecords(seg, func(scan fsm.Scan, visit func(fsm.Record) bool) error { return s.view.Scan(seg, scan, visit) })
+	more, err := s.yieldRecords(seg, func(scan fsm.Scan, visit func(fsm.Record) bool) error {
+		if !seg.IsIndexed() {
+			scan.Filter, scan.Topic = "", "" // Each record that is read must count towards the work of the page.
+		}
+		return s.view.Scan(seg, scan, visit)
+	})
 	if more && err != nil {
 		s.yield(readStep{kind: stepFailed, Record: fsm.Record{Offset: s.resume}, err: err})
 	}

@@ -47,6 +47,8 @@ func (s *sealer) sealClosed(ctx context.Context) bool {
 	var items []*logpb.Item
 	now, since := time.Now(), map[segmentID]time.Time{}
 	overdue := s.countOverdue(ctx, closed, voters)
+	// Do not wait for stragglers if the other nodes would soon have to stop writing.
+	isUrgent := s.store.Catalogue().UnsealedBytes() >= writeAheadHeads/2*s.store.HeadBytes()
 	for i, seg := range closed {
 		id := idOf(seg)
 		agreed, ok := majorityVote(votes[id], voters, seg.Last)
@@ -59,7 +61,7 @@ func (s *sealer) sealClosed(ctx context.Context) bool {
 		if since[id] = s.majoritySince[id]; since[id].IsZero() {
 			since[id] = now
 		}
-		if len(votes[id]) == responding || now.Sub(since[id]) >= sealStragglerTimeout || i < overdue || s.isUrgent() {
+		if len(votes[id]) == responding || now.Sub(since[id]) >= sealStragglerTimeout || i < overdue || isUrgent {
 			items = append(items, fsm.SealItem(seg, agreed.Digest, uint64(agreed.Bytes)))
 		}
 	}
@@ -70,12 +72,6 @@ func (s *sealer) sealClosed(ctx context.Context) bool {
 	}
 	return now.Sub(s.lastProgress) < 10*time.Second // a long stall is not polled as often
 }
-
-// urgentUnsealedBytes is the amount of unsealed records at which the leader seals without waiting for
-// stragglers. It is half of what the state may hold before apply drops such records.
-const urgentUnsealedBytes = 128 << 20
-
-func (s *sealer) isUrgent() bool { return s.store.Catalogue().UnsealedBytes() >= urgentUnsealedBytes }
 
 // collectVotes returns the written files by segment and node, and the number of nodes that responded.
 func collectVotes(responses []cluster.Response[[]writtenSegment]) (votes map[segmentID]map[string]writtenSegment, responding int) {
@@ -124,15 +120,42 @@ func (s *Service) proposeAll(ctx context.Context, items []*logpb.Item) {
 	wg.Wait()
 }
 
-// serveDiskLow is the RPC handler that says whether the disk would be nearly low even without segment files.
-func (s *Service) serveDiskLow(context.Context, cluster.None) (bool, error) {
-	r := s.measureSpace()
-	return r.aboveLow+s.Status().Bytes < r.headroom/2, nil
+// diskLowRequest has the bytes that a disk must have free besides its usual margin. It is empty below fsm.LevelV070.
+type diskLowRequest struct {
+	Extra int64 `json:"extra,omitempty"`
 }
 
-// countOverdue returns how many closed segments, oldest first, must be sealed or dropped now because the
-// voters' disks are nearly low. Records in the state cannot be evicted, and would grow until publishes are
-// refused. The newest segments, up to the size of a full head, are never counted.
+// serveDiskLow is the RPC handler that says whether the disk would be nearly low even without segment files.
+func (s *Service) serveDiskLow(_ context.Context, q diskLowRequest) (bool, error) {
+	r := s.measureSpace()
+	return r.aboveLow+s.Status().Bytes < r.headroom/2+q.Extra, nil
+}
+
+// snapshotBytes estimates the space that a second copy of the unsealed records and queued messages takes. Unlike the
+// size of the state, it falls as soon as records are dropped, so the leader does not drop more while Pebble compacts.
+func (s *sealer) snapshotBytes(unsealed uint64) int64 {
+	if s.store.Reached() < fsm.LevelV070 {
+		return 0 // Apply limits the unsealed records.
+	}
+	_, queued, _ := s.store.Stored()
+	_, state, _ := s.store.Files() // It is less than queued if the messages compress well.
+	return int64(unsealed) + min(max(queued, 0), int64(state))
+}
+
+// countToReach returns how many segments from the start of a list have at least so many bytes, or else its length.
+func countToReach(segments []*fsm.Segment, bytes uint64) (n int) {
+	for sum := uint64(0); n < len(segments) && sum < bytes; n++ {
+		sum += segments[n].Bytes
+	}
+	return n
+}
+
+// overdueDivisor divides the unsealed bytes to give the part that is dropped before the disks are asked again.
+const overdueDivisor = 16
+
+// countOverdue returns how many closed segments, oldest first, must be sealed or dropped now because the voters'
+// disks are nearly low, or lack the space for a snapshot. Records in the state cannot be evicted, and would grow
+// until publishes are refused. The newest segments, up to the size of a full head, are never counted.
 func (s *sealer) countOverdue(ctx context.Context, closed []*fsm.Segment, voters map[string]bool) int {
 	n, limit := len(closed), s.store.HeadBytes()
 	for kept := uint64(0); n > 0 && kept < limit; n-- {
@@ -143,8 +166,9 @@ func (s *sealer) countOverdue(ctx context.Context, closed []*fsm.Segment, voters
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
+	unsealed := s.store.Catalogue().UnsealedBytes()
 	low, healthy := 0, 0
-	for _, a := range s.diskLowRPC.CallAllUp(ctx, cluster.None{}) {
+	for _, a := range s.diskLowRPC.CallAllUp(ctx, diskLowRequest{s.snapshotBytes(unsealed)}) {
 		switch {
 		case a.Err != nil || !voters[a.Node]:
 		case a.Out:
@@ -156,5 +180,5 @@ func (s *sealer) countOverdue(ctx context.Context, closed []*fsm.Segment, voters
 	if low == 0 || healthy > len(voters)/2 {
 		return 0 // publishes need only a quorum with free space
 	}
-	return n
+	return countToReach(closed[:n], max(limit, unsealed/overdueDivisor))
 }

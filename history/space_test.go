@@ -128,10 +128,7 @@ func TestReceiptsAreEvictedAfterTheirMessages(t *testing.T) {
 func TestUnsealedSegmentsYieldToCrampedDisks(t *testing.T) {
 	inWorld(t, 3, func(t *testing.T, w *world) {
 		a, id := w.node("a"), w.define("p", 16<<20, 0)
-		w.propose(&logpb.Item{Kind: &logpb.Item_SettingPut{SettingPut: a.state.FitHeads([]uint64{1 << 20})}})
-		for _, n := range w.all() {
-			n.unwritable.Store(true)
-		}
+		w.stall()
 		w.closeSegments("p", 3)
 		expect := func(when string, closed int) {
 			t.Helper()
@@ -150,6 +147,44 @@ func TestUnsealedSegmentsYieldToCrampedDisks(t *testing.T) {
 		expect("with two small disks", 1)
 		if got, gaps := a.readAll(all(id)); gaps != 1 || !got[0].Gap || a.state.Catalogue().Stream(id).At(0).Gap != fsm.GapDiskFull {
 			t.Errorf("a reader saw %d gaps", gaps)
+		}
+	})
+}
+
+// stall makes all voters but a unable to write files, with heads of 1 MiB.
+func (w *world) stall() {
+	w.propose(&logpb.Item{Kind: &logpb.Item_SettingPut{SettingPut: w.leader().state.FitHeads([]uint64{1 << 20})}})
+	for _, n := range w.all()[1:] {
+		n.unwritable.Store(true)
+	}
+}
+
+// Only the oldest records are lost, and only as many as leave room for a second copy of the others.
+func TestWaitingRecordsAreLimitedByTheDisks(t *testing.T) {
+	inWorld(t, 2, func(t *testing.T, w *world) {
+		a, b, id := w.node("a"), w.node("b"), w.define("p", 1<<30, 0)
+		w.stall()
+		messages := w.closeSegments("p", 8)
+		leaveFree := func(bytes int64) *fsm.Stream {
+			const capacity = 64 << 20
+			b.other.Store(capacity - capacity/16 - testLow*9/8 - bytes)
+			b.capacity.Store(capacity)
+			settle(5 * time.Second)
+			return a.state.Catalogue().Stream(id)
+		}
+		if s := leaveFree(9 << 20); s.Lost != 0 || len(a.fileNames()) != writeAheadHeads {
+			t.Fatalf("with enough space, %d records are lost, and a has written %d files", s.Lost, len(a.fileNames()))
+		}
+		s := leaveFree(13 << 19)
+		if gap := s.At(0); gap.Gap != fsm.GapDiskFull || int(gap.Count) != messages/4 || s.Lost != gap.Count || a.Status().GapAt.IsZero() {
+			t.Fatalf("with space for 6 of 8 segments, %d of %d records are lost, in %+v; the status is %+v", s.Lost, messages, gap, a.Status())
+		}
+		b.capacity.Store(0)
+		b.unwritable.Store(false)
+		settle(5 * time.Second)
+		b.expectAllFiles(6)
+		if got, gaps := b.readAll(all(id)); len(got) != messages*3/4 || gaps != 1 || got[0].GapReason != fsm.GapDiskFull {
+			t.Errorf("a reader got %d of %d messages and %d gaps", len(got), messages, gaps)
 		}
 	})
 }

@@ -22,6 +22,10 @@ type writtenSegment struct {
 
 var errNoSpace = errors.New("the file would not leave storage.reserve free")
 
+// writeAheadHeads times HeadBytes is how much of the oldest closed segments a node writes. Their files cannot be
+// evicted, so they would fill the disk of a node that writes them while no majority does.
+const writeAheadHeads = 4
+
 // writeClosed is the background job that writes each closed segment from the state to a file. A file from
 // before a restart is written again, because only that proves that it matches the state.
 func (s *Service) writeClosed(ctx context.Context) bool {
@@ -67,6 +71,7 @@ func (s *Service) unwrittenSegments() []*fsm.Segment {
 	maps.DeleteFunc(s.written, func(id segmentID, w writtenSegment) bool {
 		return !ids[id] || s.intactLocked(id.fileName(w.Digest)) == nil
 	})
+	closed = closed[:countToReach(closed, writeAheadHeads*s.store.HeadBytes())]
 	return slices.DeleteFunc(closed, func(seg *fsm.Segment) bool { return s.written[idOf(seg)].Digest != nil })
 }
 

@@ -224,7 +224,7 @@ groups:
           severity: warning
         annotations:
           summary: 'history segments cannot be written or sealed'
-          description: 'mqcluster status reports the cause. At 256 MiB of unsealed records, the oldest are dropped.'
+          description: 'mqcluster status reports the cause. When the disks run short of space, the oldest unsealed records are dropped.'
           runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclusterhistorystalled
       - alert: MqclusterHistoryGap
         expr: |
