@@ -270,7 +270,7 @@ func (o *outgoing) queuedCount() int { return o.queue.len() + o.deferredCount }
 
 // pushMessage appends m to the main send queue, or defers it while retained messages are being delivered. A
 // durable message of a connection that is behind is never deferred: it comes from enqueueChunk, which stops at the
-// SUBSCRIBE. The caller holds mu and has checked the limits.
+// SUBSCRIBE. Neither is one that an earlier connection sent. The caller holds mu and has checked the limits.
 func (c *client) pushMessage(m outMessage) {
 	o := &c.out
 	m.traced = c.b.isTraced(c.id, m.m.Publisher, m.m.Topic)
@@ -281,7 +281,7 @@ func (c *client) pushMessage(m outMessage) {
 		m.frame = nil // It would be a second copy that the backlog does not count.
 	}
 	c.updateBacklog()
-	if all := o.retained.deliveries; len(all) > 0 && (!m.durable || !o.behind) {
+	if all := o.retained.deliveries; len(all) > 0 && m.id == 0 && (!m.durable || !o.behind) {
 		o.appendMessage(&all[len(all)-1].deferred, m)
 		o.deferredCount++
 		return

@@ -172,8 +172,6 @@ type storeRead struct {
 	room    int // connReads.room at the start
 	allowed int // connReads.allowed at the start
 	ticket  *readTicket
-	// isRetainedQoS2 means that each connection stores its own copy of a QoS 2 message in the Raft log.
-	isRetainedQoS2 bool
 
 	count, bytes int  // of the messages that it took
 	isCut        bool // it stopped before the end of the source
@@ -190,7 +188,7 @@ type storeRead struct {
 func (read *storeRead) keep(pos session.Pos, m *session.Message) (take, more bool) {
 	key := readKey{pos, m.Size() + entryOverhead}
 	// The encoder copies everything but the payload for each connection.
-	isShareable := len(m.Payload) > smallRead && key.size-len(m.Payload) <= smallRead && !(read.isRetainedQoS2 && m.QoS == 2)
+	isShareable := len(m.Payload) > smallRead && key.size-len(m.Payload) <= smallRead
 	r, ok := read.reserve(key, isShareable)
 	if !ok {
 		read.isCut = true

@@ -106,7 +106,7 @@ func (c *client) resumeQoS2(out session.Out) {
 		// The stored queue dropped the message while it was in flight, so the QoS 2 state carries it.
 		o.reservedIDs[out.PacketID] = session.Inflight{}
 		mg := subsOfCopy(out.Copy)
-		c.pushMessage(outMessage{
+		resendQoS2(c, outMessage{
 			m: out.Message, pos: out.Pos, copyID: out.Copy, ids: mg.subIDs(), id: out.PacketID, qos: 2, dup: true, qos2Logged: true,
 		})
 		return
@@ -129,7 +129,7 @@ func (c *client) resumeQoS2(out session.Out) {
 		o.reservedIDs[out.PacketID] = session.Inflight{}
 		if retained {
 			// The QoS 2 state carries the message, because the topic may have another retained one by now.
-			c.pushMessage(outMessage{
+			resendQoS2(c, outMessage{
 				m: out.Message, pos: out.Pos, id: out.PacketID, qos: 2, dup: true, retain: true, qos2Logged: true,
 			})
 		}

@@ -36,7 +36,7 @@ type retainedConn interface {
 	enqueueRetained(*retainedScan, retainedMessage) bool
 	// These need client.mu.
 	shouldCatchUp() bool
-	shouldPauseScan() bool
+	shouldPauseScan(*retainedScan) bool
 	storeReads() *connReads
 	enqueueDeferred(*retainedDelivery)
 }
@@ -55,6 +55,7 @@ func (s *retainedSender) isQueuedUpTo(pos session.Pos) bool {
 type retainedDelivery struct {
 	at           session.Pos     // the position at which the subscriptions became active
 	scans        []*retainedScan // Without any, the delivery only keeps newer messages behind the SUBACK.
+	resends      resendList      // they precede the scans
 	pinned       *pinnedView     // nil if it has no scans, or had to wait for an earlier delivery
 	caughtUp     bool            // all stored messages before at are in the send queue
 	subackQueued bool
@@ -138,7 +139,7 @@ func (s *retainedSender) compact() {
 // need none. The caller holds client.mu.
 func (s *retainedSender) start() {
 	for !s.reading && len(s.deliveries) > 0 {
-		if f := s.deliveries[0]; len(f.scans) == 0 && f.subackQueued && f.caughtUp {
+		if f := s.deliveries[0]; len(f.scans)+len(f.resends.messages) == 0 && f.subackQueued && f.caughtUp {
 			s.remove(f)
 			continue
 		}
@@ -152,6 +153,10 @@ func (s *retainedSender) retainedLoop() {
 	s.b.retainedReaders.Add(1)
 	defer s.b.retainedReaders.Add(-1)
 	for f := s.awaitNext(); f != nil; f = s.awaitNext() {
+		if err := s.runResends(f.resends); err != nil {
+			s.conn.disconnectAfterReadError("a QoS 2 message", err)
+			return
+		}
 		for _, p := range f.scans {
 			if err := s.runScan(p, f.pinned); err != nil {
 				s.conn.disconnectAfterReadError("retained messages", err)
@@ -200,24 +205,29 @@ func (s *retainedSender) runScan(p *retainedScan, pinned *pinnedView) error {
 
 // queueChunk reads and queues the scan's next retained messages, and reports whether the scan goes on.
 func (s *retainedSender) queueChunk(p *retainedScan, pinned *pinnedView, limit int) (more bool, err error) {
-	s.cond.L.Lock()
-	read := s.conn.storeReads().begin(fromRetained)
-	s.cond.L.Unlock()
+	read := s.beginRead()
 	defer read.end()
-	read.isRetainedQoS2 = p.durable && p.QoS == 2
 	got, more, err := s.read(p, pinned, limit, read)
 	if err != nil {
 		return false, err
 	}
-	for _, g := range got {
-		if !s.conn.enqueueRetained(p, g) {
-			return false, nil
-		}
+	n := 0
+	for n < len(got) && s.conn.enqueueRetained(p, got[n]) {
+		n++
 	}
-	if !more {
+	if n > 0 {
+		p.after = topics.AppendTopicKey(nil, got[n-1].m.Topic)
+	}
+	if more = more || n < len(got); !more {
 		s.queueSys(p)
 	}
 	return more, nil
+}
+
+func (s *retainedSender) beginRead() *storeRead {
+	s.cond.L.Lock()
+	defer s.cond.L.Unlock()
+	return s.conn.storeReads().begin(fromRetained)
 }
 
 // awaitScanCapacity waits until the send queues have space and the rate limit allows another read of retained
@@ -233,17 +243,18 @@ func (s *retainedSender) awaitScanCapacity(p *retainedScan) bool {
 		})
 		defer t.Stop()
 	}
-	for !s.conn.isClosingLocked() && !p.stopped && (s.conn.shouldPauseScan() || time.Now().Before(s.nextScanAt)) {
+	for !s.conn.isClosingLocked() && !p.stopped && (s.conn.shouldPauseScan(p) || time.Now().Before(s.nextScanAt)) {
 		s.cond.Wait()
 	}
 	return !s.conn.isClosingLocked() && !p.stopped
 }
 
-// shouldPauseScan reports whether the send queues or the node hold too much for more retained messages to be read.
-func (c *client) shouldPauseScan() bool {
+// shouldPauseScan reports whether p waits for the client, or the send queues or the node hold too much for it to read on.
+func (c *client) shouldPauseScan(p *retainedScan) bool {
 	o := &c.out
 	n := max(o.queue.len(), o.qos0.len())
-	return n >= maxRetainedChunk || n > 0 && !c.canPrefetch(o.queueBytes+o.qos0Bytes) || !c.storeReads().mayRead(fromRetained)
+	return o.isRetainedLogged(p.waitsFor) || n >= maxRetainedChunk || n > 0 && !c.canPrefetch(o.queueBytes+o.qos0Bytes) ||
+		!c.storeReads().mayRead(fromRetained)
 }
 
 // read reads the scan's next retained messages: at most limit, and those that memory keeps. more reports
@@ -272,9 +283,6 @@ func (s *retainedSender) read(p *retainedScan, pinned *pinnedView, limit int, me
 	}
 	if err != nil {
 		return nil, false, err
-	}
-	if n := len(got); n > 0 {
-		p.after = topics.AppendTopicKey(nil, got[n-1].m.Topic)
 	}
 	s.scheduleNextScan(len(got), time.Since(began))
 	return got, len(got) == limit || memory.isCut, nil
@@ -314,7 +322,7 @@ func (s *retainedSender) scheduleNextScan(n int, took time.Duration) {
 }
 
 // enqueueRetained adds one retained message to the send queue, or skips it if the client must not get it. It
-// returns false if the scan was stopped or the connection is closing. It may block at QoS 2.
+// returns false if the scan was stopped, the connection is closing, or the message must be read again later.
 func (c *client) enqueueRetained(p *retainedScan, g retainedMessage) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -331,12 +339,14 @@ func (c *client) enqueueRetained(p *retainedScan, g retainedMessage) bool {
 	mg.add(p.Subscription, p.durable)
 	ids := mg.subIDs()
 	logged := qos == 2 && c.subsInLog && !known
-	for logged && o.isRetainedLogged(pos) && !o.closing && !p.stopped {
-		// The Raft log has one QoS 2 state per message, so a copy for another filter waits for the first.
-		c.cond.Wait()
-	}
+	p.waitsFor = 0
 	switch {
 	case o.closing || p.stopped:
+		return false
+	case logged && o.isRetainedLogged(pos):
+		// The Raft log has one QoS 2 state per message, so a copy for another filter waits for the first. The client
+		// decides how long that takes, so the copy must hold no memory meanwhile.
+		p.waitsFor = pos
 		return false
 	case known && out.State != 0,
 		p.resumed && qos == 0, // An earlier connection may have sent it.

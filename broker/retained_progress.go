@@ -16,6 +16,8 @@ type retainedScan struct {
 	at    session.Pos
 	after []byte // key of the last topic that was read; used only by retainedLoop
 
+	waitsFor session.Pos // its next message, if another filter's QoS 2 copy of that is in flight
+
 	// resumed is set if an earlier connection began the scan, and may have sent the next messages.
 	resumed bool
 	stopped bool // the subscription was removed or replaced

@@ -13,6 +13,7 @@ type pendingQueue struct {
 type pendingMessage struct {
 	outMessage
 	ready, dropped bool
+	isReplaced     bool // apply no longer has this retained message, so its QoS 2 state must carry it
 }
 
 // push appends m and returns its sequence number.

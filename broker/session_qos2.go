@@ -21,8 +21,10 @@ func (c *client) submitQoS2States() {
 	for _, n := range sending {
 		m := o.pending.at(n)
 		state := &logpb.Out{Pos: uint64(m.pos), Copy: uint32(m.copyID), PacketId: uint32(m.id), State: uint32(session.OutSent)}
-		if !m.durable {
+		if m.isReplaced {
 			state.Message = fsm.MessageRecord(m.m)
+		} else if !m.durable {
+			state.Message = fsm.SentRecord(m.m, c.b.deps.Log.Reached())
 		}
 		states = append(states, state)
 	}
@@ -60,6 +62,10 @@ func (c *client) onQoS2StatesApplied(r fsm.Result, states []*logpb.Out, rels []u
 	stored := r.Found[len(r.Found)-len(sending):]
 	for i, n := range sending {
 		m := o.pending.at(n)
+		if !stored[i] && m.pos.Retained() {
+			m.isReplaced, o.unloggedSends = true, append(o.unloggedSends, n)
+			continue
+		}
 		m.ready = true
 		if !stored[i] {
 			// The session's queue exceeded its limit and has dropped the message meanwhile.

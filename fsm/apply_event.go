@@ -43,7 +43,8 @@ type Result struct {
 	NoRetained uint16
 	// Found reports for a Rel whether the packet ID was in use, and for an Unsubscribe whether each filter was
 	// subscribed. For an Outbound it reports whether each QoS 2 state was recorded. If one was not, a Trim has
-	// dropped its message, which must not be sent. For a SessionsEnd it reports whether each session was ended.
+	// dropped its message, which must not be sent, or it lacks a retained message (see SentRecord). For a SessionsEnd
+	// it reports whether each session was ended.
 	Found []bool
 	// Existed reports for each filter of a Subscribe whether it was already subscribed (Retain Handling 1).
 	Existed []bool

@@ -419,6 +419,7 @@ func goldenLog(r *tape) []*raft.Log {
 	goldenAnswers(r)
 	goldenLeftovers(r)
 	goldenSetAside(r)
+	goldenSent(r)
 	r.admin("a", loginItem("session", "anna", r.stamp+60_000, r.stamp+180_000))
 	r.admin("a", renewItem("session", r.stamp+120_000))
 	ahead := int64(90_000)

@@ -86,6 +86,10 @@ func LevelOf(item *logpb.Item) uint32 {
 		if slices.ContainsFunc(k.Progress.Sessions, func(p *logpb.SessionProgress) bool { return p.Reader != nil }) {
 			return LevelV070
 		}
+	case *logpb.Item_Outbound:
+		if slices.ContainsFunc(k.Outbound.GetMarks(), refersToSent) {
+			return LevelV070
+		}
 	case *logpb.Item_Subscribe:
 		if k.Subscribe.GetReader() != nil {
 			return LevelV070

@@ -10,12 +10,13 @@ import (
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
-// readsQueues reports whether e has a Trim command or the state of a skipped message. Those read queued messages from
-// the store, so earlier writes must be committed.
+// readsQueues reports whether e has a Trim command, the state of a skipped message, or one that refers to a retained
+// message. Those read messages from the store, so earlier writes must be committed.
 func readsQueues(e *logpb.Entry) bool {
 	reads := func(p *logpb.Pack) bool {
 		return slices.ContainsFunc(p.GetItems(), func(it *logpb.Item) bool {
-			return it.GetTrim() != nil || slices.ContainsFunc(it.GetOutbound().GetMarks(), isSkipped)
+			marks := it.GetOutbound().GetMarks()
+			return it.GetTrim() != nil || slices.ContainsFunc(marks, isSkipped) || slices.ContainsFunc(marks, refersToSent)
 		})
 	}
 	return reads(e.GetPack()) || slices.ContainsFunc(e.GetPacks().GetPacks(), reads)
@@ -108,13 +109,14 @@ func (a *applier) preserveOutState(s *sess, o *logpb.Out) {
 	case session.OutDone:
 		a.deleteOutState(s, p)
 	case session.OutSent:
-		m, _, err := a.readQueuedMessage(s, p)
-		if err != nil && a.err == nil {
-			a.err = err
+		m, n, err := a.readQueuedMessage(s, p)
+		if a.err = cmp.Or(a.err, err); m == nil {
+			return
 		}
-		if m != nil {
-			a.putOutState(s, &logpb.Out{Pos: o.Pos, PacketId: o.PacketId, State: o.State, Message: m, Copies: o.Copies})
+		if a.reached >= LevelV070 && !n.isShared() { // A job may still be skipped, and its state then needs the content.
+			m = a.sentMessages.store(a.batch, p, m)
 		}
+		a.putOutState(s, &logpb.Out{Pos: o.Pos, PacketId: o.PacketId, State: o.State, Message: m, Copies: o.Copies})
 	}
 }
 

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -163,6 +164,22 @@ func loadRetainedTopics(db pebble.Reader) (*nameFilter, error) {
 		f.add(topic)
 	}
 	return f, it.Close()
+}
+
+// readRetained calls f with the retained message that a topic had before this batch, if any. f must not keep the payload.
+func (b *batch) readRetained(topic string, f func(session.Pos, *session.Message)) {
+	value, closer, err := b.db.Get(retainedKey(topic))
+	if err != nil {
+		if !errors.Is(err, pebble.ErrNotFound) {
+			b.err = cmp.Or(b.err, err)
+		}
+		return
+	}
+	at, m, err := borrowRetained(value)
+	if err == nil {
+		f(at, m)
+	}
+	b.err = cmp.Or(b.err, err, closer.Close())
 }
 
 // putRetained stores m as the retained message of its topic. An empty payload deletes it [MQTT-3.3.1-6].

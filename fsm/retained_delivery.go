@@ -103,17 +103,24 @@ func (s *sess) isRetainedPending(p session.Pos, topic string) bool {
 	return false
 }
 
-// applyRetainedOut records the outbound QoS 2 state of a retained message. The state holds a copy until the
-// client has the message, because the topic's value may change. It is kept while the message could be sent again.
-func (a *applier) applyRetainedOut(s *sess, m *logpb.Out) {
+// applyRetainedOut records the outbound QoS 2 state of a retained message, and reports whether it could (see SentRecord).
+// The state is kept while the message could be sent again.
+func (a *applier) applyRetainedOut(s *sess, m *logpb.Out) bool {
 	p := session.Pos(m.Pos)
 	rec := &logpb.Out{Pos: m.Pos, PacketId: m.PacketId, State: m.State, Message: m.Message}
+	if a.reached >= LevelV070 && session.OutState(m.State) == session.OutSent {
+		if refersToSent(m) && !a.sentMessages.storeRetained(a.batch, p, m.Message.Topic) {
+			return false
+		}
+		rec.Message = a.sentMessages.store(a.batch, p, m.Message)
+	}
 	if old := s.outbound[p]; rec.Message == nil && old != nil {
 		rec.Message = &logpb.Message{Topic: old.Message.GetTopic()}
 	}
 	if session.OutState(m.State) == session.OutDone && !s.isRetainedPending(p, rec.Message.GetTopic()) {
 		a.deleteOutState(s, p)
-		return
+	} else {
+		a.putOutState(s, rec)
 	}
-	a.putOutState(s, rec)
+	return true
 }

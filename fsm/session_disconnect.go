@@ -138,7 +138,8 @@ func (a *applier) endSession(s *sess) {
 	for _, n := range subs {
 		a.del(subscriptionKey(client, n.Filter))
 	}
-	for p := range s.outbound {
+	for p, o := range s.outbound {
+		a.sentMessages.remove(a.batch, o)
 		a.del(outboundKey(client, p))
 	}
 	for id := range s.received {

@@ -83,8 +83,7 @@ func (a *applier) applyOutbound(c *logpb.Outbound, r *Result) {
 	for i, m := range c.Marks {
 		p := session.Pos(m.Pos)
 		if p.Retained() {
-			a.applyRetainedOut(s, m)
-			r.Found[i] = true
+			r.Found[i] = a.applyRetainedOut(s, m)
 			continue
 		}
 		if p <= s.cursorPos() && !a.acceptTrimmedOutState(s, m) {
@@ -142,11 +141,14 @@ func (s *sess) setOutState(o *logpb.Out) {
 
 // putOutState records the state of an outbound QoS 2 message in memory and in the store.
 func (a *applier) putOutState(s *sess, o *logpb.Out) {
+	a.sentMessages.add(o)
+	a.sentMessages.remove(a.batch, s.outbound[session.Pos(o.Pos)])
 	s.setOutState(o)
 	a.setProto(outboundKey(s.client, session.Pos(o.Pos)), o)
 }
 
 func (a *applier) deleteOutState(s *sess, p session.Pos) {
+	a.sentMessages.remove(a.batch, s.outbound[p])
 	s.countSkipped(s.outbound[p], nil)
 	delete(s.outbound, p)
 	a.del(outboundKey(s.client, p))

@@ -2,9 +2,7 @@ package fsm
 
 import (
 	"cmp"
-	"errors"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/google/btree"
 	"google.golang.org/protobuf/proto"
 
@@ -181,21 +179,11 @@ func (a *applier) noteRetained(topic string, origin retainedOrigin) {
 }
 
 func (a *applier) originOfRetained(topic string) retainedOrigin {
-	if origin, inBatch := a.retainedWritten[topic]; inBatch {
-		return origin
+	origin, inBatch := a.retainedWritten[topic]
+	if !inBatch {
+		a.readRetained(topic, func(at session.Pos, m *session.Message) { origin = retainedOrigin{at, m.Publisher} })
 	}
-	value, closer, err := a.db.Get(retainedKey(topic))
-	if err != nil {
-		if !errors.Is(err, pebble.ErrNotFound) {
-			a.err = cmp.Or(a.err, err)
-		}
-		return retainedOrigin{}
-	}
-	at, m, err := parseRetained(value)
-	if a.err = cmp.Or(a.err, err, closer.Close()); err != nil {
-		return retainedOrigin{}
-	}
-	return retainedOrigin{at, m.Publisher}
+	return origin
 }
 
 // isBackWithinGrace reports whether a client whose connection the cluster has ended returns to a node in time. In a cluster

@@ -38,6 +38,8 @@ type state struct {
 	filters     map[string]*filter // of non-shared subscriptions, by text
 	groups      map[string]*group  // by the full text, $share/name/filter
 
+	sentMessages sentMessages
+
 	// These counters serve Counts. The placeholder sessions of share groups are in sessions, but are no clients.
 	placeholders, connected, connectedHere, subscriptions, offlineSubscriptions int
 
@@ -165,6 +167,7 @@ func newState(node string) *state {
 		delayedWills:  newWillIndex(),
 		liveWills:     newWillIndex(),
 		sessions:      map[string]*sess{},
+		sentMessages:  sentMessages{},
 		parkedWills:   map[parkedWillKey]*logpb.Former{},
 		filters:       map[string]*filter{},
 		groups:        map[string]*group{},

@@ -22,6 +22,8 @@ func (closedView) Retained(string, []byte, session.Pos, func(session.Pos, *sessi
 	return ErrClosed
 }
 
+func (closedView) Sent(session.Pos, string) (*session.Message, error) { return nil, ErrClosed }
+
 func (closedView) SetKeeper(Keeper) {}
 
 func (closedView) Close() error { return nil }

@@ -22,6 +22,7 @@ const (
 	keySubscription = 'b' // client, 0, filter
 	keyCursor       = 'c' // client
 	keyOutbound     = 'o' // client, 0, pos
+	keySent         = 'j' // pos, topic
 	keyReceived     = 'q' // client, 0, packet id
 	keyRetained     = 'r' // topic key
 	keyParkedWill   = 'w' // client, 0, epoch
@@ -125,6 +126,8 @@ func kindOf(prefix byte) recordKind {
 		return recordKind{name: "QoS 2 state to client", hasClient: true, fixedBytes: 8, decode: decodeProto[logpb.Out],
 			count: func(c *Contents) *int { return &c.Sending },
 			load:  func(st *state, k string, v any) { st.loadOutbound(k, v.(*logpb.Out)) }, loadsLast: true}
+	case keySent:
+		return recordKind{name: "QoS 2 message to clients", fixedBytes: -8, decode: decodeProto[logpb.Message]}
 	case keyReceived:
 		return recordKind{name: "QoS 2 packet id from client", hasClient: true, fixedBytes: 2,
 			decode: func(v []byte) (any, error) { n, err := parseFingerprint(v); return n, err },
@@ -339,7 +342,7 @@ func describeName(prefix byte, k []byte) string {
 	client, tail, _ := cutClient(string(k))
 	topic := k
 	switch prefix {
-	case keyMessage, keyAudit:
+	case keyMessage, keyAudit, keySent:
 		return describePos(k)
 	case keyDelayed:
 		return describePos(k[8:])

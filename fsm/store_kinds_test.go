@@ -24,7 +24,7 @@ func TestEveryKind(t *testing.T) {
 			t.Errorf("%q and %q are both called %s", names[is.name], key, is.name)
 		}
 		names[is.name] = key
-		if stays := strings.ContainsRune("mirehfUPZ", rune(key)); is.decode == nil || stays != (is.load == nil) {
+		if stays := strings.ContainsRune("mijrehfUPZ", rune(key)); is.decode == nil || stays != (is.load == nil) {
 			t.Errorf("%s: read %t, loaded %t", is.name, is.decode != nil, is.load != nil)
 		}
 	}

@@ -172,6 +172,7 @@ func (st *state) loadSubscription(k string, r *logpb.SessionSubscription) {
 func (st *state) loadOutbound(k string, r *logpb.Out) {
 	client, _, _ := cutClient(k)
 	if s := st.sessions[client]; s != nil {
+		st.sentMessages.add(r)
 		s.setOutState(r)
 	}
 }

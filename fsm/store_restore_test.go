@@ -109,7 +109,7 @@ func TestRestoreOfEveryKind(t *testing.T) {
 		keySubscription: fateSame, keyCursor: fateSame, keyOutbound: fateSame, keyReceived: fateSame, keyParkedWill: fateSame,
 		keyConnector: fateSame, keyBirth: fateSame, keyHistory: fateSame, keyRemoval: fateSame, keyDelayed: fateSame,
 		keyTenant: fateSame, keyTenantUser: fateSame, keyTenantRetained: fateSame, keyTenantUsage: fateSame,
-		keyClientLogin: fateSame, keyAnswer: fateSame, keyFormerUser: fateSame,
+		keyClientLogin: fateSame, keyAnswer: fateSame, keyFormerUser: fateSame, keySent: fateSame,
 
 		// Secrets that may have been revoked or spent since, and the old nodes.
 		keyToken: fateGone, keyAPIToken: fateGone, keyMember: fateNew, keyNextBatch: fateNew, keyDigest: fateNew,

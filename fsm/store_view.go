@@ -275,6 +275,8 @@ type View interface {
 	// before upTo, until yield returns false. It goes in the order of topics.AppendTopicKey, and begins with
 	// the first key that is greater than after.
 	Retained(filter string, after []byte, upTo session.Pos, yield func(session.Pos, *session.Message) bool) error
+	// Sent returns the message of an outbound QoS 2 state for which IsTopicOnly is true, or nil if the Keeper does not take it.
+	Sent(pos session.Pos, topic string) (*session.Message, error)
 	// SetKeeper has later reads pass each message to keep before its payload is copied.
 	SetKeeper(keep Keeper)
 	Close() error

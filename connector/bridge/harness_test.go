@@ -329,6 +329,10 @@ type fakeView struct {
 
 func (v fakeView) Pos() session.Pos { return v.pos }
 
+func (fakeView) Sent(session.Pos, string) (*session.Message, error) {
+	panic("a bridge reads no QoS 2 state")
+}
+
 func (fakeView) SetKeeper(fsm.Keeper) { panic("a bridge sets no keeper") }
 func (fakeView) Close() error         { return nil }
 
