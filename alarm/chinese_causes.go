@@ -79,6 +79,7 @@ var chineseCauses = map[string]string{ //nolint:gosec // translations, not crede
 	"slow consumer, messages dropped":                                              "订阅端消费过慢，消息被丢弃",
 	"QoS 0 messages dropped when the link to another node broke":                   "与其他节点的链路中断时，QoS 0 消息被丢弃",
 	"QoS 0 messages dropped while being forwarded to another node":                 "QoS 0 消息在转发到其他节点时被丢弃",
+	"ignored a QoS 2 message without DUP that repeats an unfinished one":           "没有 DUP 标志的 QoS 2 消息与一条未完成的消息相同，已被忽略",
 	"sent one copy for several subscription identifiers, which Node-RED discards":  "多个订阅标识符合用一份消息，Node-RED 会丢弃这样的消息",
 	"QoS 0 messages dropped because they arrived out of order":                     "QoS 0 消息因乱序到达被丢弃",
 	"disconnected for holding the largest share of a full backlog":                 "积压已满，该客户端占用最多，已被断开",

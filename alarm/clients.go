@@ -111,6 +111,7 @@ func checkTrouble(add func(level, kind, format string, args ...any), t *problems
 	case t.Reason == "syslog":
 		add(level, auditLost, "%s", what)
 	case t.Reason == problems.WaitedForCluster: // they are being admitted, as fast as the cluster can
+	case t.Reason == problems.QoS2Repeated: // some libraries retransmit without DUP, which loses nothing
 	case t.Reason == problems.SingleCopy: // most clients understand such messages, and none was refused
 	case t.Reason == problems.EMQXOff, t.Reason == problems.EMQXTopic: // the filters are valid, and may be meant as they are
 	case t.Reason == problems.QueueRefusing: // see checkRefusingQueues

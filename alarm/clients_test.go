@@ -133,3 +133,12 @@ func TestFailedHandshakeHasAChineseCause(t *testing.T) {
 		t.Errorf("got %+v", all)
 	}
 }
+
+func TestRepeatedQoS2MessageRaisesNoAlarm(t *testing.T) {
+	registry := problems.New(slog.New(slog.DiscardHandler))
+	registry.Record(problems.Report{Reason: problems.QoS2Repeated, Client: "meter", Count: 1000})
+	troubles := registry.Troubles(DeviceName)
+	if all := clientAlarms([]NodeStatus{{Troubles: troubles}}, nil); len(troubles) != 1 || len(all) > 0 {
+		t.Errorf("%+v raise %+v", troubles, all)
+	}
+}

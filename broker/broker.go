@@ -286,6 +286,9 @@ func (b *Broker) Apply(ev fsm.Event) {
 	switch ev.Kind {
 	case fsm.EventMessage:
 		b.n.logged.Add(1)
+		if ev.Message.Retain {
+			b.n.retainedUpdates.Add(1)
+		}
 		b.deliver(&ev)
 		if ev.Recorded != 0 {
 			b.historySubs.offer(&ev)

@@ -107,6 +107,7 @@ type client struct {
 	droppedForward   atomic.Int32  // the same for its own messages and a peer's queue
 	droppedOvertaken atomic.Int32  // the same for QoS 0 messages that arrived out of order
 	refusedDelayed   atomic.Int32  // the same for delayed messages beyond the limits
+	repeatedQoS2     atomic.Int32  // the same for QoS 2 messages that counted as retransmissions without DUP
 	singleCopies     atomic.Int32  // unreported messages that were sent with several subscription identifiers
 	droppedLarge     atomic.Int32  // the same for messages that exceed its Maximum Packet Size
 	droppedDenied    atomic.Int32  // the same for messages that it may not receive

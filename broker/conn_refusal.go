@@ -60,7 +60,7 @@ func refusedReasons() []string {
 		refusedPublish, refusedSubscribe, refusedWill, refusedForeign, refusedConnections, refusedSubscribes, refusedGroups, refusedLevels,
 		refusedJoin, refusedSize, refusedInflight, refusedRate, refusedBytes, refusedMemory, refusedTenant, refusedSuspended, refusedTenantQuota,
 		refusedHistoryFilter, refusedNotRecorded, refusedUnreadable, refusedReplayLimit,
-		refusedDelayInvalid, refusedDelayLimit, problems.TenantFlood, problems.QueueRefusing,
+		refusedDelayInvalid, refusedDelayLimit, problems.TenantFlood, problems.QueueRefusing, problems.QoS2Repeated,
 	}
 }
 

@@ -147,6 +147,7 @@ func (c *client) reportDrops() {
 	c.reportDropCount(&c.droppedLarge, problems.TooLarge, "dropping messages that exceed the client's Maximum Packet Size")
 	c.reportDeniedSubscriptions()
 	c.reportDropCount(&c.refusedDelayed, refusedDelayLimit, "refusing delayed messages because too many are waiting")
+	c.reportDropCount(&c.repeatedQoS2, problems.QoS2Repeated, "ignoring QoS 2 messages that repeat an unfinished one without the DUP flag")
 	c.reportDropCount(&c.skippedJobs, problems.AckSkipped, "a member of a share group has not acknowledged some messages")
 	c.reportDropCount(&c.discardedJobs, problems.ShareDiscarded, "discarding messages of a share group that may go to no other member")
 	c.reportDropCount(&c.singleCopies, problems.SingleCopy, "sending one copy for several subscription identifiers")

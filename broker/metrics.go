@@ -91,6 +91,7 @@ func (m *metrics) registerBrokerCounters(b *Broker) {
 	}
 	n := &b.n
 	value("retained_sent_total", "Retained messages queued for new subscriptions.", &n.retained, nil)
+	value("retained_updates_total", "Messages that set, replaced or cleared the retained message of a topic. Every node counts those of the whole cluster.", &n.retainedUpdates, nil)
 	value("connects_total", "Accepted CONNECTs.", &n.connects, nil)
 	value("refused_connects_total", "CONNECTs that were refused.", &n.refused, nil)
 	value("takeovers_total", "Connections taken over by a newer connection with the same client ID.", &n.takenOver, nil)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
@@ -22,6 +23,7 @@ type publishProposal struct {
 	c         *client
 	ackSeq    uint64 // from reserveAck; unused at QoS 0
 	traced    bool   // the result is reported to a trace
+	isDup     bool   // the PUBLISH had the DUP flag
 	cost      int64  // charged to the user's in-flight quota
 	sampledAt int64  // time of submission, if it is a latency sample
 	submitted int64  // the tick of submission
@@ -45,7 +47,7 @@ func (c *client) proposePublish(t *cachedTopic, p *codec.PublishPacket, traced b
 		done()
 	}
 	s := c.b.proposalPool.Get().(*publishProposal)
-	s.c, s.traced = c, traced
+	s.c, s.traced, s.isDup = c, traced, p.Dup
 	s.cost = c.limiter.acquireQuota(c, len(p.Payload)+len(p.Properties)+len(t.Name)+len(c.id)+c.b.matchCost(t))
 	s.pub.Client, s.pub.Epoch, s.pub.Topic = c.id, c.epoch, t.Name
 	s.pub.Payload, s.pub.Properties = p.Payload, p.Properties
@@ -109,6 +111,10 @@ func (s *publishProposal) onResult(r fsm.Result) {
 	c.publishDone(r.Pos.Index())
 	if r.Err == nil && !r.Duplicate {
 		c.tenant.countCommitted(len(s.pub.Payload))
+	}
+	if r.Duplicate && !s.isDup { // It may be a new message of a client that has lost its state.
+		c.b.m.refusals[problems.QoS2Repeated].Inc()
+		c.addToReport(&c.repeatedQoS2, 1)
 	}
 	s.c, s.pub.Payload, s.pub.Properties, s.pub.Expiry = nil, nil, nil, nil
 	s.b.latency.observe(s.b.latency.commit, s.sampledAt)

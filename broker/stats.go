@@ -12,6 +12,7 @@ type counters struct {
 	in, out                              [3]atomic.Int64 // messages by QoS
 	bytesIn, bytesOut, retained          atomic.Int64
 	logged                               atomic.Int64 // messages applied, with or without a local subscriber
+	retainedUpdates                      atomic.Int64 // those of them with the retain flag
 	outcomes                             atomic.Int64 // receipt outcomes not yet known to be in the Raft log
 	visits                               atomic.Uint64
 }

@@ -45,6 +45,7 @@ const (
 
 	NotAcknowledging = "not_acknowledging" // a connected client has acknowledged nothing for minutes
 	LeftUnfinished   = "left_unfinished"   // a client keeps disconnecting before it has acknowledged anything
+	QoS2Repeated     = "qos2_repeated"     // a QoS 2 message without the DUP flag was taken for a retransmission
 	TooLarge         = "too_large"         // a message exceeded its subscriber's Maximum Packet Size
 	PublishDenied    = "publish_denied"
 	SubscribeDenied  = "subscribe_denied"
@@ -304,6 +305,9 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 	case LeftUnfinished:
 		return KindProtocol, "keeps disconnecting before it acknowledges a message",
 			"read the client's log; mqcluster session show CLIENT --messages lists the message on which it fails"
+	case QoS2Repeated:
+		return KindProtocol, "ignored a QoS 2 message without DUP that repeats an unfinished one",
+			"nothing is lost if the client retransmits without DUP; if it forgets its packet IDs at a restart, have it start a clean session, or put an ID into each payload"
 	case Panic:
 		return KindNode, "a bug has ended a connection", "report the stack trace in the server log"
 	case MeshRefused:

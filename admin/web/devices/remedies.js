@@ -25,6 +25,10 @@ export const remedies = {
     en: 'read the client’s log; the first message in its queue is the one on which it fails',
     zh: '查看客户端的日志；其队列中的第一条消息就是导致失败的消息',
   },
+  qos2_repeated: {
+    pages: ['device'], cause: '没有 DUP 标志的 QoS 2 消息与一条未完成的消息相同，已被忽略',
+    zh: '如果客户端重发时不带 DUP，则没有消息丢失；如果它重启后会忘记报文标识符，请让它使用清除会话，或在每条消息中加入 ID',
+  },
   panic: { pages: ['nodes'], cause: '程序缺陷导致连接中断', zh: '请报告服务器日志中的堆栈信息' },
   mesh_refused: { pages: ['nodes'], cause: '不是集群成员的主机连接了集群端口', zh: '停止已移除的节点，或对其他主机关闭该端口' },
   source_answer: { pages: ['user'], cause: '无法应用认证后端的应答', zh: '修改该服务，使其不再发送详情中指出的内容' },

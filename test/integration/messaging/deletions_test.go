@@ -3,6 +3,7 @@
 package messaging
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -183,6 +184,16 @@ func (s deletionSite) publishWithMQTT3(topic string) {
 	s.connect(rawmqtt.Connect{Version: 4, ClientID: "publisher", CleanStart: true}).Pub(topic, 1, false, "x")
 }
 
+// repeatQoS2 sends an unfinished QoS 2 message again: twice with the DUP flag, which is no loss, and then once without.
+func (s deletionSite) repeatQoS2() {
+	p := s.connect(harness.Persistent("publisher", 3600))
+	p.AutoAck = false
+	for _, isDup := range []bool{false, true, true, false} {
+		setup.Must(s.T, p.Publish(rawmqtt.Publish{Topic: "t", QoS: 2, ID: 1, Dup: isDup, Payload: []byte("x")}))
+	}
+	time.Sleep(time.Second) // The count must not be read on its way to a higher one.
+}
+
 // TestDeletionsAreCountedAndReported covers those rows of the guarantees' table of deletions that need no other setup.
 // A case without a command is reported only through its metric.
 func TestDeletionsAreCountedAndReported(t *testing.T) {
@@ -211,19 +222,24 @@ func TestDeletionsAreCountedAndReported(t *testing.T) {
 		{"", "refused job", 0, problems, "share_discarded", deletionSite.refuseJob},
 		{queue, "share_ended", 1, problems, "share_ended", func(s deletionSite) { s.denyBegunJob("$share/g/t") }},
 		{broker, "receive_denied", 1, problems, "share_discarded", func(s deletionSite) { s.denyBegunJob("$share/g/+") }},
+		{"broker_retained_updates_total", "", 2, "", "", func(s deletionSite) { s.publish(2) }},
+		{refusals, "qos2_repeated", 1, problems + " publisher", "qos2_repeated", deletionSite.repeatQoS2},
 		{broker, "receive_denied", 2, problems, "subscribe_denied", deletionSite.denyQueued},
 		{queue, "delayed_denied", 1, problems, "delayed_denied", deletionSite.denyDelayed},
 		{queue, "will", 1, problems, "will", deletionSite.denyWill},
 		{broker, "publish_denied", 1, problems, "publish_denied", func(s deletionSite) { s.publishWithMQTT3("t") }},
 		{refusals, "delayed_invalid", 1, problems, "delayed_invalid", func(s deletionSite) { s.publishWithMQTT3("$delayed/x/t") }},
 	} {
-		t.Run(tt.reason, func(t *testing.T) {
+		t.Run(cmp.Or(tt.reason, tt.metric), func(t *testing.T) {
 			inprocess.Test(t, func(t *testing.T) {
 				c := harness.NewCluster(t, harness.Options{Nodes: 1})
 				n := c.Nodes[0]
 				c.AddUser("sensor", "pw-sensor")
 				tt.cause(deletionSite{n})
-				metric := fmt.Sprintf("mqcluster_%s{reason=%q}", tt.metric, tt.reason)
+				metric := "mqcluster_" + tt.metric
+				if tt.reason != "" {
+					metric += fmt.Sprintf("{reason=%q}", tt.reason)
+				}
 				harness.Await(t, harness.Patience, func() bool { return tt.metric == "" || n.Metric(metric) == tt.count },
 					func() string { return fmt.Sprintf("%s is %v, want %v", metric, n.Metric(metric), tt.count) })
 				report := func() string { return n.CLI(strings.Fields(tt.command)...) }
