@@ -83,7 +83,10 @@ func (c *client) disconnectLocked(s closeInfo) {
 	c.out.closing = true
 	c.out.end = s
 	if s.tooSlow {
-		countLostMessages(c)
+		c.out.countQueued(func(m *outMessage) {
+			c.countDrop(dropQueueFull, m.m, 0)
+			c.addToReport(&c.droppedFull, 1)
+		})
 	}
 	c.out.discardQueued()
 	if c.out.open && c.version == 5 { // until then, the reader may be setting version

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/fsm"
-	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
@@ -46,8 +45,7 @@ func (c *client) catchUp() {
 	defer read.end()
 	queued, at, err := c.b.readQueue(c.id, after, limit, read)
 	if err != nil {
-		c.b.log.Error("failed to read a session's queue; disconnecting the client", "client", c.id, "err", err)
-		c.disconnect(closeInfo{reason: codec.ReasonUnspecifiedError, will: true, cause: fsm.ReasonServerError, detail: "the session's queue could not be read"})
+		c.disconnectAfterReadError("the session's queue", err)
 		return
 	}
 	// The store has a batch before its events are handled. QoS 0 messages that went through the Raft log

@@ -194,7 +194,7 @@ type outMessage struct {
 
 // discardQueued empties the send queues of a closing connection and releases its backlog charge.
 func (o *outgoing) discardQueued() {
-	o.countUnsent()
+	o.countQueued(func(*outMessage) { o.unsent++ })
 	o.releaseReads()
 	o.dropPending()
 	o.replays.discardBuffered()

@@ -94,16 +94,14 @@ func (r *connReads) begin(from readSource) *storeRead {
 	return read
 }
 
-// setReader records whether the connection counts in readBudget.readers. It may be called on nil.
+// setReader records whether the connection counts in readBudget.readers.
 func (r *connReads) setReader(is bool) {
-	if r == nil || is == r.isReader {
-		return
-	}
-	if r.isReader = is; is {
+	if is && !r.isReader {
 		r.budget.readers.Add(1)
-	} else {
+	} else if !is && r.isReader {
 		r.budget.readers.Add(-1)
 	}
+	r.isReader = is
 }
 
 // stopReadingIfDone ends a reader's share of the messages in flight once it has caught up and has none. Its table is then

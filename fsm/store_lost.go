@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"cmp"
-	"errors"
 	"slices"
 	"strings"
 
@@ -53,30 +52,14 @@ func findLostPayloads(db pebble.Reader, openLog func() LogReader) (lost LostPayl
 	if err != nil {
 		return lost, err
 	}
-	log := openLog()
-	defer func() { err = errors.Join(err, log.Close()) }()
-	var index uint64 // of the entry that was read last
-	var entryErr error
-	err = eachInRange(db, messageKey(session.Pos(oldest)), []byte{keyMessage + 1}, func(k, v []byte) (bool, error) {
-		ref, message, isReference := cutReference(v)
-		at, err := parseUint64(k[1:])
-		if !isReference || err != nil {
-			return err == nil, err
-		}
-		p := session.Pos(at)
-		if p.Index() != index {
-			index = p.Index()
-			_, entryErr = log.Entry(index, ref.entrySum)
-		}
-		if !errors.Is(entryErr, ErrEntryLost) {
-			return entryErr == nil, entryErr
+	err = eachReference(db, oldest, openLog(), func(r resolvedReference) error {
+		if r.lost == nil {
+			return nil
 		}
 		var m logpb.Message
-		if err := proto.Unmarshal(message, &m); err != nil {
-			return false, err
-		}
-		lost.add(p, &m, ref.size, readers.waitingFor(p, m.Filters))
-		return true, nil
+		err := proto.Unmarshal(r.message, &m)
+		lost.add(r.pos, &m, r.size, readers.waitingFor(r.pos, m.Filters))
+		return err
 	})
 	return lost, err
 }

@@ -34,14 +34,43 @@ type LostPayloadError struct {
 func (e *LostPayloadError) Error() string { return e.cause.Error() }
 func (e *LostPayloadError) Unwrap() error { return e.cause }
 
-// payloadLoader replaces the references that a crash has left in the state.
-type payloadLoader struct {
-	store *Store
-	log   LogReader
-	batch *pebble.Batch
-	index uint64 // of the entry in data
-	data  []byte
-	lost  error // the first ErrEntryLost of a reference that remains
+// resolvedReference is the record of a queued message that refers to the Raft log, and what the log has of its payload.
+type resolvedReference struct {
+	pos              session.Pos
+	message, payload []byte
+	size             uint32 // of the payload
+	lost             error  // an ErrEntryLost if the payload cannot be read
+}
+
+// eachReference calls f for the queued messages from oldest on whose records have a reference. It closes log.
+func eachReference(db pebble.Reader, oldest uint64, log LogReader, f func(resolvedReference) error) error {
+	var index uint64 // of the entry that was read last
+	var entry []byte
+	var entryErr error
+	err := eachInRange(db, messageKey(session.Pos(oldest)), []byte{keyMessage + 1}, func(k, v []byte) (bool, error) {
+		ref, message, isReference := cutReference(v)
+		at, err := parseUint64(k[1:])
+		if !isReference || err != nil {
+			return true, err
+		}
+		r := resolvedReference{pos: session.Pos(at), message: message, size: ref.size}
+		if r.pos.Index() != index {
+			index = r.pos.Index()
+			entry, entryErr = log.Entry(index, ref.entrySum)
+		}
+		switch end := uint64(ref.offset) + uint64(ref.size); {
+		case errors.Is(entryErr, ErrEntryLost):
+			r.lost = entryErr
+		case entryErr != nil:
+			return false, entryErr
+		case end > uint64(len(entry)):
+			return false, fmt.Errorf("%w (message %d.%d ends beyond its Raft log entry)", ErrCorrupt, index, r.pos.Item())
+		default:
+			r.payload = entry[ref.offset:end]
+		}
+		return true, f(r)
+	})
+	return errors.Join(err, log.Close())
 }
 
 // loadPayloads copies all payloads to which db refers from the Raft log, and flushes them. If some are lost, it still
@@ -54,70 +83,43 @@ func (s *Store) loadPayloads(db *pebble.DB, openLog func() LogReader) (err error
 	if openLog == nil {
 		return fmt.Errorf("%w (it refers to the Raft log)", ErrCorrupt)
 	}
-	it, err := db.NewIter(&pebble.IterOptions{LowerBound: messageKey(session.Pos(oldest)), UpperBound: []byte{keyMessage + 1}})
+	b := db.NewBatch()
+	defer func() { err = errors.Join(err, b.Close()) }()
+	var lost error // the first ErrEntryLost of a reference that remains
+	err = eachReference(db, oldest, openLog(), func(r resolvedReference) (err error) {
+		switch {
+		case r.lost == nil:
+			err = replaceReference(b, r.pos, r.message, r.payload)
+		case s.cfg.DropLostPayloads:
+			err = s.dropLostMessage(b, r)
+		default:
+			lost = cmp.Or(lost, r.lost)
+		}
+		if err == nil && b.Len() >= maxPebbleBatchBytes {
+			err = b.Commit(pebble.NoSync)
+			b.Reset()
+		}
+		return err
+	})
+	if err == nil && lost == nil {
+		err = b.Delete([]byte(referenceMarkerKey), nil)
+	}
 	if err != nil {
 		return err
 	}
-	l := payloadLoader{store: s, log: openLog(), batch: db.NewBatch()}
-	defer func() { err = errors.Join(err, it.Close(), l.batch.Close(), l.log.Close()) }()
-	for ok := it.First(); ok; ok = it.Next() {
-		if err := l.load(it.Key(), it.Value()); err != nil {
-			return err
-		}
-		if l.batch.Len() >= maxPebbleBatchBytes {
-			if err := l.batch.Commit(pebble.NoSync); err != nil {
-				return err
-			}
-			l.batch.Reset()
-		}
-	}
-	if err = it.Error(); err == nil && l.lost == nil {
-		err = l.batch.Delete([]byte(referenceMarkerKey), nil)
-	}
-	if err := errors.Join(err, l.batch.Commit(pebble.NoSync), db.Flush()); err != nil {
-		return err
-	}
-	return l.lost
+	return cmp.Or(errors.Join(b.Commit(pebble.NoSync), db.Flush()), lost)
 }
 
-// load adds to the batch what becomes of a message's record, if that has a reference.
-func (l *payloadLoader) load(key, record []byte) error {
-	ref, message, isReference := cutReference(record)
-	if !isReference {
-		return nil
-	}
-	at, err := parseUint64(key[1:])
-	p := session.Pos(at)
-	if err == nil && p.Index() != l.index {
-		l.index = 0
-		l.data, err = l.log.Entry(p.Index(), ref.entrySum)
-	}
-	switch end := uint64(ref.offset) + uint64(ref.size); {
-	case errors.Is(err, ErrEntryLost) && l.store.cfg.DropLostPayloads:
-		return l.drop(p, message, err)
-	case errors.Is(err, ErrEntryLost):
-		l.lost = cmp.Or(l.lost, err)
-		return nil
-	case err != nil:
-		return err
-	case end > uint64(len(l.data)):
-		return fmt.Errorf("%w (message %d.%d ends beyond its Raft log entry)", ErrCorrupt, p.Index(), p.Item())
-	default:
-		l.index = p.Index()
-		return replaceReference(l.batch, p, message, l.data[ref.offset:end])
-	}
-}
-
-// drop deletes a message whose payload is lost from all its queues.
-func (l *payloadLoader) drop(p session.Pos, message []byte, cause error) error {
+// dropLostMessage adds to b the deletion of a message from all its queues.
+func (s *Store) dropLostMessage(b *pebble.Batch, r resolvedReference) error {
 	var m logpb.Message
-	if err := proto.Unmarshal(message, &m); err != nil {
+	if err := proto.Unmarshal(r.message, &m); err != nil {
 		return err
 	}
-	l.store.deps.Logger.Error("deleted a queued message, which may not have been delivered", "topic", m.Topic, "publisher", m.Publisher, "err", cause)
-	err := l.batch.Delete(messageKey(p), nil)
+	s.deps.Logger.Error("deleted a queued message, which may not have been delivered", "topic", m.Topic, "publisher", m.Publisher, "err", r.lost)
+	err := b.Delete(messageKey(r.pos), nil)
 	for _, id := range m.Filters {
-		err = errors.Join(err, l.batch.Delete(postingKey(id, p), nil))
+		err = errors.Join(err, b.Delete(postingKey(id, r.pos), nil))
 	}
 	return err
 }
