@@ -25,6 +25,9 @@ func (c *client) claimSession(p *packets.Packet, w *session.Will, turn claimTurn
 		Protocol: uint32(c.version), Will: willRecord(w), Address: c.info.Remote.String(), Window: uint32(c.window),
 		KeepAlive: uint32(p.Connect.Keepalive),
 	}
+	if !cl.CleanStart { // The session may be a member of a share group, and now have another certificate or JWT.
+		cl.Reader = readerOf(c)
+	}
 	if local, ok := c.sock.conn.LocalAddr().(*net.TCPAddr); ok {
 		cl.Port = uint32(local.AddrPort().Port())
 	}

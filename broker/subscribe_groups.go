@@ -24,17 +24,16 @@ func (c *client) awaitGroupChange() {
 
 // resumeGroups runs before CONNACK, while nothing is sent to the client. It suspends those shared subscriptions of
 // a resumed session that the ACL rules deny, which passes their messages to the other members. Removing them would
-// end the group if a mistaken rule denied all members. It also tells apply which messages this connection can be sent,
-// because that may depend on a new certificate or JWT.
+// end the group if a mistaken rule denied all members.
 func (c *client) resumeGroups(isMember bool) error {
 	if !isMember {
 		return nil
 	}
 	perms := c.permissions()
 	c.suspended = slices.DeleteFunc(c.sharedFilters(), func(f string) bool { return mayShare(perms, f) })
-	if reader := readerOf(c); reader != nil || len(c.suspended) > 0 {
-		resume := progressCommand(&logpb.SessionProgress{Client: c.id, Epoch: c.epoch, Suspend: c.suspended, Reader: reader})
-		if c.submitAndWait(resume, func(fsm.Result) {}) != nil {
+	if len(c.suspended) > 0 {
+		suspend := progressCommand(&logpb.SessionProgress{Client: c.id, Epoch: c.epoch, Suspend: c.suspended})
+		if c.submitAndWait(suspend, func(fsm.Result) {}) != nil {
 			return c.refuseUnavailable("the cluster cannot update the session right now: try again")
 		}
 		refuse := c.newRefusalReporter()

@@ -83,7 +83,8 @@ func LevelOf(item *logpb.Item) uint32 {
 		if proto.Size(k.Progress) == 0 {
 			return 0
 		}
-		if slices.ContainsFunc(k.Progress.Sessions, func(p *logpb.SessionProgress) bool { return p.Reader != nil }) {
+	case *logpb.Item_Claim:
+		if k.Claim.GetReader() != nil {
 			return LevelV070
 		}
 	case *logpb.Item_Outbound:

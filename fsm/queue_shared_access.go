@@ -159,8 +159,8 @@ func storeReader(a *applier, s *sess, n *sub, rec *logpb.Reader) *sub {
 	return n
 }
 
-// resumeMember stores the Reader of a new connection in the shared subscriptions of s. If the member holds a message that it
-// may no longer take, it returns all to their group, which keeps their order. The connection has sent none of them.
+// resumeMember stores the Reader of a claim in the shared subscriptions of s, before the member is online again. If the member
+// holds a message that it may no longer take, it returns all to their group, which keeps their order.
 func resumeMember(a *applier, s *sess, rec *logpb.Reader) {
 	for _, n := range s.sharedSubs() {
 		n = storeReader(a, s, n, rec)
@@ -170,7 +170,6 @@ func resumeMember(a *applier, s *sess, rec *logpb.Reader) {
 			a.returnToGroup(m, anyPos, new(reassignBudget))
 		}
 	}
-	a.scheduleGroupsOf(s)
 }
 
 // waitingGroups lists the share groups whose messages wait for a member, because other ACL rules may let those move. Nodes

@@ -107,10 +107,9 @@ func (m *poolModel) step() {
 	case !m.online[w] && action < 6:
 		m.online[w] = true
 		expiry := rapid.SampledFrom([]uint32{0, 5, session.Never}).Draw(m.rt, "expiry")
-		m.apply(m.pack("a", append(items, &logpb.Item{Kind: &logpb.Item_Claim{Claim: &logpb.Claim{Client: w, Expiry: expiry, Window: m.window}}})...))
+		claim := &logpb.Claim{Client: w, Expiry: expiry, Window: m.window, Reader: m.readerOf(w)}
+		m.apply(m.pack("a", append(items, &logpb.Item{Kind: &logpb.Item_Claim{Claim: claim}})...))
 		m.epochs[w], items = m.store.Session(w).Epoch, nil
-		m.checkRefused()
-		m.report(&logpb.SessionProgress{Client: w, Reader: m.readerOf(w)})
 		if m.checkRefused(); action == 5 {
 			m.report(&logpb.SessionProgress{Client: w, Suspend: []string{jobs}})
 			m.checkRefused()
@@ -298,7 +297,7 @@ func TestShareGroupFollowsAModel(t *testing.T) {
 			for _, w := range append([]string{"anchor"}, modelWorkers...) {
 				m.admin("a", m.drawRules(w))
 			}
-			m.report(&logpb.SessionProgress{Client: "anchor", Reader: m.readerOf("anchor")})
+			m.joinAs("anchor", m.readerOf("anchor"), &logpb.Subscription{Filter: jobs, Qos: 1})
 		}
 		m.goes("anchor")
 		for _, sender := range []string{"p1", "p2", "p3"} {

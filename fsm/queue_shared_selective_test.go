@@ -24,8 +24,7 @@ func readRules(user string, denied ...string) *logpb.Item {
 
 // joinAs connects a member with a Reader, and subscribes it.
 func (p *pool) joinAs(member string, r *logpb.Reader, sub *logpb.Subscription) {
-	_, p.epochs[member] = p.connect("a", &logpb.Claim{Client: member, Expiry: session.Never, Window: p.window})
-	p.report(&logpb.SessionProgress{Client: member, Reader: r})
+	_, p.epochs[member] = p.connect("a", &logpb.Claim{Client: member, Expiry: session.Never, Window: p.window, Reader: r})
 	p.admin("a", &logpb.Item{Kind: &logpb.Item_Subscribe{Subscribe: &logpb.Subscribe{
 		Client: member, Epoch: p.epochs[member], Subscriptions: []*logpb.Subscription{sub}, Reader: r,
 	}}})
@@ -118,6 +117,23 @@ func TestReturningMemberGivesBackWhatItMayNoLongerRead(t *testing.T) {
 	p.has("m", "open.1", "open.2")
 	equal(t, "set aside", p.refused(), []string{"lab.1 denied"})
 	p.same()
+}
+
+func TestReturningMemberIsJudgedByItsNewConnection(t *testing.T) {
+	token := &logpb.Bearer{Rules: readRules("m", "job/lab").GetAclPut().Rules}
+	for name, old := range map[string]*logpb.Reader{"token": {User: "m", Bearer: token}, "packet size": {User: "m", MaxPacket: 10}} {
+		t.Run(name, func(t *testing.T) {
+			p := newPool(t, ShareSpread, 1, 5)
+			p.joinAs("m", old, &logpb.Subscription{Filter: jobs, Qos: 1})
+			p.goes("m")
+			p.job("lab.1")
+			token := &logpb.Bearer{Rules: readRules("m").GetAclPut().Rules}
+			p.connect("a", &logpb.Claim{Client: "m", Expiry: session.Never, Reader: &logpb.Reader{User: "m", Bearer: token}})
+			equal(t, "set aside", p.refused(), nil)
+			p.has("m", "lab.1")
+			p.same()
+		})
+	}
 }
 
 func TestJobIsSetAsideOnlyAboveTheMaximumPacketSize(t *testing.T) {

@@ -134,9 +134,6 @@ func (a *applier) applyMemberProgress(s *sess, p *logpb.SessionProgress) {
 			a.detachHeld(s, n, true)
 		}
 	}
-	if p.Reader != nil && a.reached >= LevelV070 {
-		resumeMember(a, s, p.Reader)
-	}
 	if a.reached >= levelV050 && p.Window != 0 && (p.Prefetch != s.rec.Prefetch || p.LastJob > s.rec.LastJob) {
 		s.rec.Prefetch, s.rec.LastJob = p.Prefetch, max(s.rec.LastJob, p.LastJob)
 		a.putSession(s)

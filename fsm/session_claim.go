@@ -47,6 +47,9 @@ func (a *applier) applyClaim(from owner, c *logpb.Claim, r *Result) {
 	if present {
 		a.removeDrainedImports(s)
 		a.resumeSuspended(s)
+		if a.reached >= LevelV070 {
+			resumeMember(a, s, c.Reader)
+		}
 		a.closeOfflineSpan(s, r.Pos)
 	} else {
 		s = a.newSession(&logpb.Session{Client: c.Client, Incarnation: uint64(r.Pos)})

@@ -1995,7 +1995,8 @@ type Claim struct {
 	Port      uint32 `protobuf:"varint,15,opt,name=port,proto3" json:"port,omitempty"`
 	Profile   []byte `protobuf:"bytes,16,opt,name=profile,proto3" json:"profile,omitempty"` // an encoded Profile, stored from level 22
 	// From level 22: an HTTP backend has given the client ID to this connection, so the session may be another user's.
-	OwnsClient    bool `protobuf:"varint,17,opt,name=owns_client,json=ownsClient,proto3" json:"owns_client,omitempty"`
+	OwnsClient    bool    `protobuf:"varint,17,opt,name=owns_client,json=ownsClient,proto3" json:"owns_client,omitempty"`
+	Reader        *Reader `protobuf:"bytes,18,opt,name=reader,proto3" json:"reader,omitempty"` // for the shared subscriptions of a session that is resumed, from level 23
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2147,6 +2148,13 @@ func (x *Claim) GetOwnsClient() bool {
 		return x.OwnsClient
 	}
 	return false
+}
+
+func (x *Claim) GetReader() *Reader {
+	if x != nil {
+		return x.Reader
+	}
+	return nil
 }
 
 // Release records that a connection has ended.
@@ -2852,10 +2860,8 @@ type SessionProgress struct {
 	Note      *ReceiptNote        `protobuf:"bytes,171,opt,name=note,proto3" json:"note,omitempty"`
 	// For a member of a share group, from level 21: how many messages it is given beyond its window, and the position
 	// of the newest one that it has acknowledged.
-	Prefetch uint32 `protobuf:"varint,10,opt,name=prefetch,proto3" json:"prefetch,omitempty"`
-	LastJob  uint64 `protobuf:"varint,11,opt,name=last_job,json=lastJob,proto3" json:"last_job,omitempty"`
-	// From level 23: the member has resumed its session, and has been sent none of its messages yet.
-	Reader        *Reader `protobuf:"bytes,12,opt,name=reader,proto3" json:"reader,omitempty"`
+	Prefetch      uint32 `protobuf:"varint,10,opt,name=prefetch,proto3" json:"prefetch,omitempty"`
+	LastJob       uint64 `protobuf:"varint,11,opt,name=last_job,json=lastJob,proto3" json:"last_job,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2986,13 +2992,6 @@ func (x *SessionProgress) GetLastJob() uint64 {
 		return x.LastJob
 	}
 	return 0
-}
-
-func (x *SessionProgress) GetReader() *Reader {
-	if x != nil {
-		return x.Reader
-	}
-	return nil
 }
 
 // Replayed reports how far the retained messages of a subscription have been acknowledged: see Replay.
@@ -9732,7 +9731,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x03dns\x18\x04 \x01(\tR\x03dns\x12\x14\n" +
 	"\x05roles\x18\x05 \x03(\tR\x05roles\x12,\n" +
 	"\x05rules\x18\x06 \x03(\v2\x16.mqcluster.log.v1.RuleR\x05rules\x12\x1b\n" +
-	"\tis_answer\x18\a \x01(\bR\bisAnswer\"\xa1\x04\n" +
+	"\tis_answer\x18\a \x01(\bR\bisAnswer\"\xd3\x04\n" +
 	"\x05Claim\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1f\n" +
@@ -9755,7 +9754,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x04port\x18\x0f \x01(\rR\x04port\x12\x18\n" +
 	"\aprofile\x18\x10 \x01(\fR\aprofile\x12\x1f\n" +
 	"\vowns_client\x18\x11 \x01(\bR\n" +
-	"ownsClientB\t\n" +
+	"ownsClient\x120\n" +
+	"\x06reader\x18\x12 \x01(\v2\x18.mqcluster.log.v1.ReaderR\x06readerB\t\n" +
 	"\a_former\"\xa4\x06\n" +
 	"\aRelease\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
@@ -9816,7 +9816,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\afilters\x18\x03 \x03(\tR\afilters\"h\n" +
 	"\bProgress\x12=\n" +
 	"\bsessions\x18\x01 \x03(\v2!.mqcluster.log.v1.SessionProgressR\bsessions\x12\x1d\n" +
-	"\trecovered\x18\xaa\x01 \x01(\bR\trecovered\"\xb1\x04\n" +
+	"\trecovered\x18\xaa\x01 \x01(\bR\trecovered\"\xff\x03\n" +
 	"\x0fSessionProgress\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x16\n" +
@@ -9832,8 +9832,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x04note\x18\xab\x01 \x01(\v2\x1d.mqcluster.log.v1.ReceiptNoteR\x04note\x12\x1a\n" +
 	"\bprefetch\x18\n" +
 	" \x01(\rR\bprefetch\x12\x19\n" +
-	"\blast_job\x18\v \x01(\x04R\alastJob\x120\n" +
-	"\x06reader\x18\f \x01(\v2\x18.mqcluster.log.v1.ReaderR\x06reader\"\\\n" +
+	"\blast_job\x18\v \x01(\x04R\alastJob\"\\\n" +
 	"\bReplayed\x12\x16\n" +
 	"\x06filter\x18\x01 \x01(\tR\x06filter\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x04R\x02at\x12\x14\n" +
@@ -10662,20 +10661,20 @@ var file_fsm_logpb_log_proto_depIdxs = []int32{
 	9,   // 76: mqcluster.log.v1.Claim.will:type_name -> mqcluster.log.v1.Will
 	12,  // 77: mqcluster.log.v1.Claim.ended:type_name -> mqcluster.log.v1.Release
 	123, // 78: mqcluster.log.v1.Claim.cert:type_name -> mqcluster.log.v1.PresentedCert
-	13,  // 79: mqcluster.log.v1.Release.inflight:type_name -> mqcluster.log.v1.Inflight
-	21,  // 80: mqcluster.log.v1.Release.replayed:type_name -> mqcluster.log.v1.Replayed
-	124, // 81: mqcluster.log.v1.Release.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
-	125, // 82: mqcluster.log.v1.Release.receipts:type_name -> mqcluster.log.v1.ReceiptReport
-	126, // 83: mqcluster.log.v1.Subscription.start:type_name -> mqcluster.log.v1.Playback
-	14,  // 84: mqcluster.log.v1.Subscribe.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	16,  // 85: mqcluster.log.v1.Subscribe.reader:type_name -> mqcluster.log.v1.Reader
-	10,  // 86: mqcluster.log.v1.Reader.bearer:type_name -> mqcluster.log.v1.Bearer
-	20,  // 87: mqcluster.log.v1.Progress.sessions:type_name -> mqcluster.log.v1.SessionProgress
-	21,  // 88: mqcluster.log.v1.SessionProgress.replayed:type_name -> mqcluster.log.v1.Replayed
-	124, // 89: mqcluster.log.v1.SessionProgress.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
-	125, // 90: mqcluster.log.v1.SessionProgress.receipts:type_name -> mqcluster.log.v1.ReceiptReport
-	127, // 91: mqcluster.log.v1.SessionProgress.note:type_name -> mqcluster.log.v1.ReceiptNote
-	16,  // 92: mqcluster.log.v1.SessionProgress.reader:type_name -> mqcluster.log.v1.Reader
+	16,  // 79: mqcluster.log.v1.Claim.reader:type_name -> mqcluster.log.v1.Reader
+	13,  // 80: mqcluster.log.v1.Release.inflight:type_name -> mqcluster.log.v1.Inflight
+	21,  // 81: mqcluster.log.v1.Release.replayed:type_name -> mqcluster.log.v1.Replayed
+	124, // 82: mqcluster.log.v1.Release.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
+	125, // 83: mqcluster.log.v1.Release.receipts:type_name -> mqcluster.log.v1.ReceiptReport
+	126, // 84: mqcluster.log.v1.Subscription.start:type_name -> mqcluster.log.v1.Playback
+	14,  // 85: mqcluster.log.v1.Subscribe.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	16,  // 86: mqcluster.log.v1.Subscribe.reader:type_name -> mqcluster.log.v1.Reader
+	10,  // 87: mqcluster.log.v1.Reader.bearer:type_name -> mqcluster.log.v1.Bearer
+	20,  // 88: mqcluster.log.v1.Progress.sessions:type_name -> mqcluster.log.v1.SessionProgress
+	21,  // 89: mqcluster.log.v1.SessionProgress.replayed:type_name -> mqcluster.log.v1.Replayed
+	124, // 90: mqcluster.log.v1.SessionProgress.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
+	125, // 91: mqcluster.log.v1.SessionProgress.receipts:type_name -> mqcluster.log.v1.ReceiptReport
+	127, // 92: mqcluster.log.v1.SessionProgress.note:type_name -> mqcluster.log.v1.ReceiptNote
 	24,  // 93: mqcluster.log.v1.Outbound.marks:type_name -> mqcluster.log.v1.Out
 	80,  // 94: mqcluster.log.v1.Out.message:type_name -> mqcluster.log.v1.Message
 	24,  // 95: mqcluster.log.v1.Out.copies:type_name -> mqcluster.log.v1.Out
