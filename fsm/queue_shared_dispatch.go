@@ -82,8 +82,8 @@ func (a *applier) workerWithRoom(plan *dispatchPlan, partition int, job jobHeade
 		return groupMember{}, false
 	case plan.strategy != ShareSpread:
 		to, found := plan.takerOf(partition, job)
-		front, _ := plan.frontOf(partition)
-		isNext := !front.hasQueued() && front == plan.partitions[partition].queue
+		front, deferred := plan.frontOf(partition)
+		isNext := !front.hasQueued() && front == plan.partitions[partition].queue && (deferred.sess == nil || plan.mayPassOffline())
 		return to, found && isNext && a.roomOf(to, math.MaxInt) > 0 && !a.isBlocked(plan, partition, to)
 	}
 	to, found := a.leastLoaded(plan, math.MaxInt, job)

@@ -30,7 +30,8 @@ type poolModel struct {
 	// denied has the filters that each worker may not read. It is nil if there are no rules.
 	denied map[string][]string
 	topics []string // of each message
-	// passable has the messages that at some time no online worker could read, and aside those that are set aside.
+	// passable has the messages that at some time no online worker could read, unless the strategy is ShareFirst, and
+	// aside those that are set aside.
 	passable, aside map[int]bool
 }
 
@@ -199,7 +200,7 @@ func (m *poolModel) checkRefused() {
 		m.aside[number(q)] = true
 	}
 	for n := range m.topics {
-		if _, online := m.readers(members, n); len(online) == 0 {
+		if _, online := m.readers(members, n); len(online) == 0 && m.strategy != ShareFirst {
 			m.passable[n] = true
 		}
 	}
@@ -220,7 +221,10 @@ func (m *poolModel) checkNobodyIdles() {
 		}
 	}
 	for n := range m.topics {
-		_, online := m.readers(members, n)
+		all, online := m.readers(members, n)
+		if m.strategy == ShareFirst && !m.done[n] && !m.aside[n] && len(all) > 0 && len(online) == 0 {
+			return // The later ones wait for it.
+		}
 		for _, w := range online {
 			if !m.done[n] && !m.aside[n] && !given[n] && !isBusy[w] && (m.strategy == ShareSpread || len(isBusy) == 0) {
 				m.rt.Fatalf("message %d waits, although %s is idle", n, w)

@@ -224,7 +224,7 @@ func (p *dispatchPlan) ownerOf(partition int) groupMember {
 }
 
 // isBlocked reports whether a partition must wait, because another member than the worker to has not finished the
-// earlier messages of it. Messages that no worker may take hold up no others.
+// earlier messages of it. Messages that no worker may take hold up no others, except with ShareFirst.
 func (a *applier) isBlocked(p *dispatchPlan, partition int, to groupMember) bool {
 	if planted == neverBlocked {
 		return false
@@ -234,7 +234,7 @@ func (a *applier) isBlocked(p *dispatchPlan, partition int, to groupMember) bool
 		for _, m := range p.absent {
 			canReassign := m.sess.canReassign()
 			for _, held := range a.heldBy(m).list {
-				if _, found := p.takerOf(int(held.partition), held.header); found && canReassign(held.pos) {
+				if _, found := p.takerOf(int(held.partition), held.header); (found || !p.mayPassOffline()) && canReassign(held.pos) {
 					p.holders.add(held.partition, m.sess)
 				}
 			}

@@ -15,6 +15,7 @@ import (
 //
 // With ShareSpread, there is a deferred queue for each set of digests. With the other strategies, only a message that no worker
 // may take is deferred. The deferred queues of a partition precede its own queue, and a newer one precedes an older one.
+// With ShareFirst, the later messages wait behind it.
 
 // deferredPrefix and a number precede the ID that the main queue or the partition has.
 const deferredPrefix = "deferred/"
@@ -63,13 +64,9 @@ func (p *dispatchPlan) takerOf(partition int, job jobHeader) (_ groupMember, fou
 	return partitionOwner(p.strategy, takersAmong(p.workers, p.policy, job), partition, p.level)
 }
 
-// awaitedFor returns a member that may take a message, online or not.
-func (p *dispatchPlan) awaitedFor(job jobHeader) (_ groupMember, found bool) {
-	if i := slices.IndexFunc(p.members, func(m groupMember) bool { return m.mayTake(p.policy, job) }); i >= 0 {
-		return p.members[i], true
-	}
-	return groupMember{}, false
-}
+// mayPassOffline reports whether later messages of a partition may pass one that only an offline member may take. They may if
+// the partition has many keys, because all of those would otherwise stop until that member returns.
+func (p *dispatchPlan) mayPassOffline() bool { return p.strategy != ShareFirst }
 
 // dispatchAnywhere gives out the messages of a group with ShareSpread: those of the absent members first, and then the deferred ones.
 func (d *selector) dispatchAnywhere() {
@@ -137,6 +134,9 @@ func (d *selector) dispatchPartition(partition int) (more bool) {
 	q, previous := a.planOf(d.g).frontOf(partition)
 	canMove := func(job jobHeader) bool {
 		plan := a.planOf(d.g)
+		if previous.sess != nil && !plan.mayPassOffline() {
+			return false
+		}
 		to, found := plan.takerOf(partition, job)
 		return !found || a.roomOf(to, plan.maxWindow) > 0 && !a.isBlocked(plan, partition, to)
 	}
@@ -171,8 +171,8 @@ func (p *dispatchPlan) frontOf(partition int) (front, previous groupMember) {
 // deferOrRefuse returns the queue for a message that no worker takes now. If a member may take it later, that is q, or a new
 // deferred queue with a prefix if q does not exist. denied is what holds for all messages of that queue afterwards.
 func (d *selector) deferOrRefuse(plan *dispatchPlan, m *logpb.Message, q groupMember, prefix string, denied []uint64) groupMember {
-	awaited, found := plan.awaitedFor(headerOfRecord(m))
-	if !found {
+	takers := takersAmong(plan.members, plan.policy, headerOfRecord(m))
+	if len(takers) == 0 {
 		return d.refuser.refuseUnreadable(plan, m)
 	}
 	if q.sess == nil {
@@ -180,7 +180,7 @@ func (d *selector) deferOrRefuse(plan *dispatchPlan, m *logpb.Message, q groupMe
 		client := fmt.Sprintf("\x00%s%d/%s%s", deferredPrefix, f.id, prefix, d.g.text)
 		q = d.a.newPlaceholder(d.g, &logpb.Session{Client: client, Incarnation: d.a.precedingPos(), Deferral: new(logpb.Deferral)}, f)
 	}
-	rec, digest := q.sess.rec.Deferral, awaited.accessUnder(plan.policy).digest
+	rec, digest := q.sess.rec.Deferral, takers[0].accessUnder(plan.policy).digest
 	if i, known := slices.BinarySearch(rec.Awaited, digest); !known || !slices.Equal(rec.Denied, denied) {
 		rec.Denied, rec.Awaited = denied, slices.Compact(slices.Insert(rec.Awaited, i, digest))
 		d.a.putSession(q.sess)

@@ -52,8 +52,42 @@ func forEachStrategy(t *testing.T, f func(t *testing.T, strategy ShareStrategy))
 	}
 }
 
+// forEachPassingStrategy omits ShareFirst, with which no job passes one that waits for an offline member.
+func forEachPassingStrategy(t *testing.T, f func(t *testing.T, strategy ShareStrategy)) {
+	for _, strategy := range []ShareStrategy{ShareSpread, ShareTopic, ShareClient} {
+		t.Run(string(strategy), func(t *testing.T) { f(t, strategy) })
+	}
+}
+
+func TestFirstKeepsTheOrderBehindAnOfflineMember(t *testing.T) {
+	for _, wasHeld := range []bool{false, true} {
+		p := newPool(t, ShareFirst, 1, 5)
+		p.joinDenied("all")
+		p.joinDenied("some", "job/lab")
+		if !wasHeld {
+			p.goes("all")
+		}
+		p.job("open.1", "lab.1", "open.2")
+		p.goes("all")
+		equal(t, "done meanwhile", p.finishAll("some")["some"], []string{"open.1"})
+		p.job("open.3")
+		p.has("some")
+		if g := p.status(); g.Waiting != 3 || g.Deferred != 1 {
+			t.Errorf("status: %+v", g)
+		}
+		if due, ok := p.store.Due(); ok && due <= p.stamp {
+			t.Error("the waiting jobs keep the leader busy")
+		}
+		p.joinDenied("all")
+		p.has("some")
+		equal(t, "done on its return", p.finish("all"), []string{"lab.1"})
+		p.has("some", "open.2", "open.3")
+		p.same()
+	}
+}
+
 func TestJobWaitsForTheMemberThatMayReadIt(t *testing.T) {
-	forEachStrategy(t, func(t *testing.T, strategy ShareStrategy) {
+	forEachPassingStrategy(t, func(t *testing.T, strategy ShareStrategy) {
 		p := newPool(t, strategy, 2, 2)
 		p.joinDenied("all")
 		p.job("lab.1")
@@ -150,7 +184,7 @@ func TestJobIsSetAsideOnlyAboveTheMaximumPacketSize(t *testing.T) {
 
 // Each job is stored once when it is published, at most once when it is deferred, and once for its member.
 func TestDeniedJobsCostNoMoreThanTwoMoves(t *testing.T) {
-	forEachStrategy(t, func(t *testing.T, strategy ShareStrategy) {
+	forEachPassingStrategy(t, func(t *testing.T, strategy ShareStrategy) {
 		const count = 600
 		p := newPool(t, strategy, 1, 50)
 		p.joinDenied("all")

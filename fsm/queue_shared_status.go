@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
@@ -118,7 +119,7 @@ func (s *Store) shareMembers(filter string) (out *ShareGroup, queues []shareQueu
 		return nil, nil, nil
 	}
 	out = &ShareGroup{Strategy: s.state.visible.strategyOf(g)}
-	owned := map[*sess]int{}
+	owned, workers := map[*sess]int{}, g.availableMembers()
 	for i := range out.Strategy.partitionCount() {
 		owner, _ := partitionOwner(out.Strategy, g.memberList(), i, s.state.reached)
 		owned[owner.sess]++
@@ -136,6 +137,7 @@ func (s *Store) shareMembers(filter string) (out *ShareGroup, queues []shareQueu
 			out.Retrying++
 		}
 		if m.sess.isPlaceholder() {
+			out.Deferred += m.countUnavailable(workers, s.state.objects.policy)
 			continue
 		}
 		member := ShareMember{
@@ -156,6 +158,19 @@ func (s *Store) shareMembers(filter string) (out *ShareGroup, queues []shareQueu
 	}
 	v, _ = s.view() // Close needs the apply lock, so the store is still open.
 	return out, queues, v
+}
+
+// countUnavailable returns how many of the messages that a member has left on the placeholder m no worker may take. Apply
+// has read them if there is a worker. The caller holds the apply lock.
+func (m groupMember) countUnavailable(workers []groupMember, policy *auth.Policy) (count uint64) {
+	if held := m.sub.filter.held; held != nil && len(workers) > 0 && !m.sess.isGroupQueue() {
+		for _, h := range held.list {
+			if h.pos > m.sess.cursorPos() && len(takersAmong(workers, policy, h.header)) == 0 {
+				count++
+			}
+		}
+	}
+	return count
 }
 
 // measureShareGroup fills in the backlog of g, and what its members hold.

@@ -113,15 +113,14 @@ func (a *applier) takeOverInOrder(g *group, budget *reassignBudget) {
 		canReassign, ready, given := m.sess.canReassign(), map[session.Pos]bool{}, map[*sess]int{}
 		keepsSome := false
 		for _, held := range a.heldBy(m).list {
-			switch to, found := plan.takerOf(int(held.partition), held.header); {
+			to, found := plan.takerOf(int(held.partition), held.header)
+			switch {
 			case !canReassign(held.pos):
-			case !found:
-				if _, isAwaited := plan.awaitedFor(held.header); isAwaited {
-					keepsSome = true
-				} else {
-					ready[held.pos] = true
-				}
-			case holders.hasOtherThan(to.sess, held.partition) || given[to.sess] >= a.roomOf(to, plan.maxWindow):
+			case !found && len(takersAmong(plan.members, plan.policy, held.header)) == 0:
+				ready[held.pos] = true
+			case !found && plan.mayPassOffline():
+				keepsSome = true
+			case !found || holders.hasOtherThan(to.sess, held.partition) || given[to.sess] >= a.roomOf(to, plan.maxWindow):
 				holders.add(held.partition, m.sess)
 				keepsSome = true
 			default:
