@@ -75,23 +75,35 @@ type backloggedClient struct {
 }
 
 // eachBackloggedFilter calls f for each filter with messages queued for the client, and the position after which
-// they start. From LevelV070 it omits the jobs of an offline member, which go to the next worker. It reads only memory.
+// they start. It omits the jobs that belong to a share group. It reads only memory.
 func (v *view) eachBackloggedFilter(client string, f func(*sess, *filter, session.Pos)) {
 	for _, name := range v.visible.queueSessions(client) {
 		o := v.visible.session(name)
 		if o == nil {
 			continue
 		}
-		omitsJobs := v.visible.reached >= LevelV070 && !o.isPlaceholder() && o.owner.Load() == nil
 		for _, n := range o.subList() {
-			if omitsJobs && n.isShared() {
-				continue
-			}
-			if from := max(n.since, o.cursorPos()); n.hasQueue() && session.Pos(n.filter.lastPos.Load()) > from {
+			from := max(n.since, o.cursorPos())
+			if n.hasQueue() && session.Pos(n.filter.lastPos.Load()) > from && !v.belongsToGroup(o, n) {
 				f(o, n.filter, from)
 			}
 		}
 	}
+}
+
+// belongsToGroup reports whether a subscription has the jobs of an offline member. Those go to the next worker, so from
+// LevelV070 an operator does not see them as its queue.
+func (v *view) belongsToGroup(s *sess, n *sub) bool {
+	return v.visible.reached >= LevelV070 && n.isShared() && !s.isPlaceholder() && s.owner.Load() == nil
+}
+
+// ListingView is View for an operator. Its queues have the messages that Backlogs and Waiting count.
+func (s *Store) ListingView() View {
+	out := s.View()
+	if v, isOpen := out.(*view); isOpen {
+		v.isListing = true
+	}
+	return out
 }
 
 // backlogStart returns the position after which a client's queued messages start. ok is false if it has none.

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"errors"
 	"maps"
 	"strings"
 	"testing"
@@ -80,6 +81,12 @@ func TestPurgeOfAMemberKeepsItsJobs(t *testing.T) {
 		equal(t, "the sessions to purge", p.store.WaitsWith("m"), []string{"m"})
 		if listed, err := p.store.Backlogs([]string{"m"}); err != nil || (listed[0].Messages == 0) != isOffline {
 			t.Errorf("offline: %t, listed: %+v, %v", isOffline, listed, err)
+		}
+		v := p.store.ListingView()
+		shown, err := v.Queue(nil, "m", 0, 10)
+		counted, _, err2 := p.store.Waiting("m", 10)
+		if err = errors.Join(err, err2, v.Close()); err != nil || len(shown) != counted || (counted == 0) != isOffline {
+			t.Errorf("offline: %t, %d shown, %d counted, %v", isOffline, len(shown), counted, err)
 		}
 		p.purge("m")
 		if g := p.status(); int(g.Waiting)+g.Members[0].Held != 10 {

@@ -115,21 +115,21 @@ func (s *Store) Stored() (messages, bytes int64, ok bool) {
 	return c.messages.Load(), c.bytes.Load(), c.known.Load()
 }
 
-// Waiting counts, up to limit, the unacknowledged messages of a session and their bytes. It includes the jobs that
-// the session holds, and those of the other sessions that WaitsWith names. It may block on the disk.
+// Waiting counts, up to limit, the unacknowledged messages of a session and their bytes. Unlike Backlogs, it counts a
+// message once, however many filters it matches. It may block on the disk.
 func (s *Store) Waiting(client string, limit int) (messages int, bytes int64, err error) {
 	v, err := s.view()
 	if err != nil {
 		return 0, 0, err
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
-	q := backlogCounter{view: v, limit: limit}
-	for _, name := range v.visible.queueSessions(client) {
-		if err := q.addSession(name); err != nil {
-			return 0, 0, err
+	q := backlogCounter{view: v, limit: limit, seen: map[session.Pos]bool{}}
+	v.eachBackloggedFilter(client, func(_ *sess, f *filter, from session.Pos) {
+		if err == nil && q.messages < limit {
+			err = q.addFilter(f, from)
 		}
-	}
-	return q.messages, int64(q.bytes), nil
+	})
+	return q.messages, int64(q.bytes), err
 }
 
 // backlogCounter counts queued messages up to a limit. It reads postings, and only rarely a message.
@@ -138,39 +138,25 @@ type backlogCounter struct {
 	limit    int
 	messages int
 	bytes    uint64
-	seen     map[session.Pos]bool // per session: a message counts once, however many filters it matches
+	seen     map[session.Pos]bool
 }
 
-func (q *backlogCounter) addSession(client string) error {
-	o := q.visible.session(client)
-	if o == nil {
-		return nil
-	}
-	q.seen = map[session.Pos]bool{}
-	for _, n := range o.subList() {
-		from := max(n.since, o.cursorPos())
-		if !n.hasQueue() || session.Pos(n.filter.lastPos.Load()) <= from || q.messages >= q.limit {
-			continue
+// addFilter counts the messages that are queued on f after a position.
+func (q *backlogCounter) addFilter(f *filter, from session.Pos) error {
+	var number, sum uint64 // of the previous posting
+	return eachPosting(q.snap, f.id, from, func(p session.Pos, tally []byte) (bool, error) {
+		lastNumber, lastSum := number, sum
+		var err error
+		if number, sum, err = parseTally(tally); err != nil || q.seen[p] {
+			return true, err
 		}
-		var number, sum uint64 // of the previous posting
-		err := eachPosting(q.snap, n.filter.id, from, func(p session.Pos, tally []byte) (bool, error) {
-			lastNumber, lastSum := number, sum
-			var err error
-			if number, sum, err = parseTally(tally); err != nil || q.seen[p] {
-				return true, err
-			}
-			size := parseExclusiveSize(tally)
-			if size == 0 && lastNumber > 0 && number == lastNumber+1 {
-				size = sum - lastSum
-			}
-			err = q.addMessage(p, size)
-			return q.messages < q.limit, err
-		})
-		if err != nil {
-			return err
+		size := parseExclusiveSize(tally)
+		if size == 0 && lastNumber > 0 && number == lastNumber+1 {
+			size = sum - lastSum
 		}
-	}
-	return nil
+		err = q.addMessage(p, size)
+		return q.messages < q.limit, err
+	})
 }
 
 // addMessage counts the message at p. If size is 0, it reads the message to find the size.

@@ -24,6 +24,8 @@ type view struct {
 	now      int64
 	postings []queuedPosting
 	keep     Keeper
+	// isListing makes Queue omit the jobs that belong to a share group.
+	isListing bool
 }
 
 // View returns a snapshot of the queued and retained messages without blocking. The caller must close it.
@@ -88,7 +90,7 @@ func (v *view) Queue(dst []Queued, client string, after session.Pos, limit int) 
 		if n.QoS == 0 && n.filter.group == nil {
 			qos0 = append(qos0, n)
 		}
-		if !n.hasQueue() || session.Pos(n.filter.lastPos.Load()) <= from {
+		if !n.hasQueue() || session.Pos(n.filter.lastPos.Load()) <= from || v.isListing && v.belongsToGroup(s, n) {
 			continue
 		}
 		count := 0

@@ -42,7 +42,7 @@ type State interface {
 	Session(client string) *logpb.Session
 	Stamp() int64
 	UnderWay(client string) (sending, receiving int)
-	View() fsm.View
+	ListingView() fsm.View
 	Waiting(client string, limit int) (messages int, bytes int64, err error)
 	WaitsWith(client string) []string
 	Wall(stamp int64) time.Time

@@ -98,7 +98,7 @@ func (e *expiryScan) omitExpired(sess *api.SessionState, thorough bool) error {
 
 // omitAllExpired calls omitExpired for the sessions that have queued messages, with one limit for all.
 func (s *Service) omitAllExpired(page []api.SessionState, thorough bool) (err error) {
-	view := s.Store.View()
+	view := s.Store.ListingView()
 	defer func() { err = errors.Join(err, view.Close()) }()
 	scan := s.newExpiryScan(view)
 	for i := 0; i < len(page) && err == nil; i++ {

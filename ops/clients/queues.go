@@ -113,7 +113,7 @@ func (s *Service) QueuedMessages(ctx context.Context, q api.QueueQuery) (page ap
 	if s.Store.Session(q.Client) == nil {
 		return page, fault.SessionNotFound.New(q.Client)
 	}
-	view := s.Store.View()
+	view := s.Store.ListingView()
 	defer func() { err = errors.Join(err, view.Close()) }()
 	page.Items = []api.QueuedMessage{}
 	names, bytesLeft := s.Store.WaitsWith(q.Client), api.PageBytes(ctx, api.ListBytes)
