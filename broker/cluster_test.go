@@ -437,6 +437,7 @@ func (n *node) Leased() bool                                  { return !n.unleas
 func (n *node) Queues(topic string) bool                      { return n.store.Queues(topic) }
 func (n *node) Groups(topic string, last *fsm.GroupCount) int { return n.store.Groups(topic, last) }
 func (n *node) Reached() uint32                               { return n.store.Reached() }
+func (n *node) TooManyEndedGroups(filter string) bool         { return n.store.TooManyEndedGroups(filter) }
 func (n *node) GroupsOf(filter string) int                    { return n.store.GroupsOf(filter) }
 
 func (n *node) HasUnreachableMember(topic string, reachable func(string) bool) bool {

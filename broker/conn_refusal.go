@@ -42,6 +42,7 @@ const (
 	refusedConnections = "user_connections"
 	refusedSubscribes  = "subscriptions"
 	refusedGroups      = "shared_groups"
+	refusedEndedGroups = "ended_groups"
 	refusedLevels      = "topic_levels"
 	refusedSize        = "packet_size"
 	refusedInflight    = "inflight"
@@ -59,7 +60,7 @@ func refusedReasons() []string {
 		refusedCredentials, refusedDisabled, refusedBanned, refusedThrottled, refusedBusy, refusedAuth, refusedUnavailable, refusedTimeout, refusedProtocol,
 		refusedPublish, refusedSubscribe, refusedWill, refusedForeign, refusedConnections, refusedSubscribes, refusedGroups, refusedLevels,
 		refusedJoin, refusedSize, refusedInflight, refusedRate, refusedBytes, refusedMemory, refusedTenant, refusedSuspended, refusedTenantQuota,
-		refusedHistoryFilter, refusedNotRecorded, refusedUnreadable, refusedReplayLimit,
+		refusedHistoryFilter, refusedNotRecorded, refusedUnreadable, refusedReplayLimit, refusedEndedGroups,
 		refusedDelayInvalid, refusedDelayLimit, problems.TenantFlood, problems.QueueRefusing, problems.QoS2Repeated,
 	}
 }

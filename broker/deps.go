@@ -45,6 +45,9 @@ type Log interface {
 	Reached() uint32
 	// GroupsOf returns how many groups share a filter. It does not block.
 	GroupsOf(filter string) int
+	// TooManyEndedGroups reports whether a shared subscription would create a group, although the limit of ended
+	// groups is reached. It waits for the entry that is being applied.
+	TooManyEndedGroups(filter string) bool
 	// Queues reports whether a QoS 0 message to topic must go through the Raft log, to be queued for an
 	// offline session. It does not block.
 	Queues(topic string) bool

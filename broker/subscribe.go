@@ -175,6 +175,9 @@ func (c *client) checkFilters(burst []*packets.Packet) []filterRequest {
 		case !known[f.Filter] && shared && c.b.deps.Log.GroupsOf(inner) >= maxGroupsPerFilter:
 			r.reason = codec.ReasonQuotaExceeded
 			refuse(refusedGroups, f.Filter)
+		case !known[f.Filter] && shared && c.b.deps.Log.TooManyEndedGroups(f.Filter):
+			r.reason = codec.ReasonQuotaExceeded
+			refuse(refusedEndedGroups, f.Filter)
 		case !known[f.Filter] && c.b.deps.NoMemoryFor(c.shareName()):
 			r.reason = codec.ReasonQuotaExceeded
 			refuse(refusedMemory, f.Filter)

@@ -3,6 +3,7 @@ package broker
 import (
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/mochi-mqtt/server/v2/packets"
@@ -25,6 +26,24 @@ func testJoinIsRefused(t *testing.T) {
 	if want := []byte{codec.ReasonUnspecifiedError, 1, 1}; !slices.Equal(got, want) || n.refusals(refusedJoin) != 1 {
 		t.Errorf("SUBACK %x, want %x; %d refusals", got, want, n.refusals(refusedJoin))
 	}
+}
+
+func TestNewGroupIsRefusedWhileTooManyHaveEnded(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T) {
+		n := newCluster(t, 1, Config{}).nodes[0]
+		// Each of these filters counts as 250 groups.
+		filter := func(i int) string { return "$share/" + strconv.Itoa(i) + strings.Repeat("g", 249*256) + "/a" }
+		m := connect(t, n, 5, "m")
+		for i := range 40 {
+			m.subscribe(sub(filter(i), 1))
+		}
+		connect(t, n, 5, "p").publish("a", "job", 1, false)
+		m = connect(t, n, 5, "m")
+		got := m.subscribeRaw(0, sub("$share/new/a", 1), sub(filter(0), 1), sub("a", 1)).ReasonCodes
+		if want := []byte{codec.ReasonQuotaExceeded, 1, 1}; !slices.Equal(got, want) || n.refusals(refusedEndedGroups) != 1 {
+			t.Errorf("SUBACK %x, want %x; %d refusals", got, want, n.refusals(refusedEndedGroups))
+		}
+	})
 }
 
 func TestMemberLosesTheRightToJoin(t *testing.T) {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
-	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
 
 // If a member's connection ends through its own fault, a message that was its only job in flight has had a failed attempt.
@@ -326,10 +325,7 @@ func (a *applier) applyShareSettle(c *logpb.ShareSettle) (count int) {
 
 // failureQueues returns the placeholders with the failed messages of the share groups that have a name.
 func (st *state) failureQueues(name string) (all []groupMember) {
-	for text, g := range st.groups {
-		if of, _, _ := topics.SplitShared(text); of != name {
-			continue
-		}
+	for _, g := range st.groupIndex.byName[name] {
 		for _, m := range g.memberList() {
 			if m.sess.holdsFailed() {
 				all = append(all, m)

@@ -96,7 +96,9 @@ func (a *applier) planOf(g *group) *dispatchPlan {
 		return p
 	}
 	p := &dispatchPlan{strategy: a.visible.strategyOf(g), level: a.reached, maxWindow: math.MaxInt, policy: a.objects.policy}
-	p.partitions = make([]sharePartition, p.strategy.partitionCount())
+	if g.isMatched { // They would be most of the memory of a group that has ended.
+		p.partitions = make([]sharePartition, p.strategy.partitionCount())
+	}
 	firstOnline, someOffline := int64(math.MaxInt64), false
 	for _, m := range g.memberList() {
 		switch {

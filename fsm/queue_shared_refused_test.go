@@ -3,14 +3,22 @@ package fsm
 import (
 	"fmt"
 	"math"
+	"strings"
 	"testing"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
 
 func (p *pool) endSession(member string) {
 	p.admin("a", &logpb.Item{Kind: &logpb.Item_SessionEnd{SessionEnd: &logpb.SessionEnd{Client: member}}})
+}
+
+// groupLeftovers counts what the state holds for share groups.
+func (r *tape) groupLeftovers() int {
+	st := r.store.state
+	return len(st.groups) + st.placeholders + len(st.groupIndex.byName) + len(st.groupIndex.ended) + st.groupIndex.allEnded
 }
 
 func (p *pool) retryAll() {
@@ -57,7 +65,7 @@ func TestBacklogOfAnEndedGroupIsSetAside(t *testing.T) {
 			p.retryAll()
 			equal(t, "done", p.finishAll("new")["new"], sent)
 			p.unsubscribe("new")
-			wantValue(t, len(p.store.ShareFilters())+p.store.state.placeholders, 0)
+			wantValue(t, p.groupLeftovers(), 0)
 		})
 	}
 }
@@ -91,9 +99,44 @@ func TestEndedGroupGoesWithItsLastMessage(t *testing.T) {
 		p := newPool(t, ShareSpread, 1, 2, "m")
 		p.send(5, 1)
 		p.endSession("m")
-		if remove(p); len(p.store.ShareFilters())+p.store.state.placeholders > 0 {
+		if remove(p); p.groupLeftovers() > 0 {
 			t.Errorf("%s: the group remains", name)
 		}
+	}
+}
+
+func TestEndedGroupsAreLimited(t *testing.T) {
+	for name, c := range map[string]struct {
+		prefix, otherOwner string
+		limit              int
+	}{
+		"park":           {"", "$acme:", maxEndedGroups},
+		"tenant":         {"$acme:", "", maxEndedGroupsOfTenant},
+		"no such tenant": {"$other:", "$acme:", maxEndedGroups},
+	} {
+		t.Run(name, func(t *testing.T) {
+			const count = 50
+			p := newPool(t, ShareSpread, 1, 2*count)
+			p.mustApply(tenantItem("acme", nil))
+			// With this name, count groups reach the limit.
+			padding := strings.Repeat("g", (c.limit/count-1)*endedGroupBytes)
+			filter := func(i int) string { return fmt.Sprint("$share/", c.prefix, i, padding, "/job/#") }
+			for i := range count {
+				wantValue(t, p.store.TooManyEndedGroups(filter(i)), false)
+				_, epoch := p.connect("a", &logpb.Claim{Client: "m"})
+				p.subscribe("a", "m", epoch, 1, filter(i))
+				p.job("a.1")
+				p.endSession("m")
+			}
+			wantValue(t, len(p.store.ShareFilters()), 0)
+			p.tape = restoreTape(t, p.backup(), restoreTime, restoreSkip)
+			wantValue(t, p.store.TooManyEndedGroups("$share/"+c.prefix+"new/job/#"), true)
+			wantValue(t, p.store.TooManyEndedGroups("$share/"+c.otherOwner+"new/job/#"), false)
+			wantValue(t, p.store.TooManyEndedGroups(filter(0)), false)
+			first, _, _ := topics.SplitShared(filter(0))
+			p.mustApply(&logpb.Item{Kind: &logpb.Item_ShareSettle{ShareSettle: &logpb.ShareSettle{Name: first, To: math.MaxInt64}}})
+			wantValue(t, p.store.TooManyEndedGroups(filter(count)), false)
+		})
 	}
 }
 
@@ -118,7 +161,7 @@ func TestTenantRemovalDeletesWhatItsGroupsSetAside(t *testing.T) {
 	r.mustApply(&logpb.Item{Kind: &logpb.Item_SessionEnd{SessionEnd: &logpb.SessionEnd{Client: worker.Client}}})
 	wantValue(t, len(r.store.ShareFiltersWithRefused()), 1)
 	r.removeTenant("acme")
-	wantValue(t, len(r.store.ShareFilters())+r.store.state.placeholders, 0)
+	wantValue(t, r.groupLeftovers(), 0)
 }
 
 func TestEndedGroupSurvivesARestore(t *testing.T) {

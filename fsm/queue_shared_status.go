@@ -3,7 +3,6 @@ package fsm
 import (
 	"cmp"
 	"errors"
-	"maps"
 	"slices"
 	"strings"
 
@@ -48,31 +47,7 @@ type ShareMember struct {
 	Suspended  bool // the ACL rules deny its subscription
 }
 
-// ShareFilters returns the sorted filters of all share groups, each in the form $share/NAME/FILTER.
-func (s *Store) ShareFilters() []string {
-	s.mu.Lock()
-	all := slices.Collect(maps.Keys(s.state.groups))
-	s.mu.Unlock()
-	all = slices.DeleteFunc(all, IsDeposit)
-	slices.Sort(all)
-	return all
-}
-
-// ShareFiltersWithRefused returns those of the ShareFilters that have refused messages, each with whether it has ended.
-func (s *Store) ShareFiltersWithRefused() map[string]bool {
-	s.mu.Lock()
-	groups := slices.Collect(maps.Values(s.state.groups))
-	s.mu.Unlock()
-	all := map[string]bool{}
-	for _, g := range groups {
-		if slices.ContainsFunc(g.memberList(), func(m groupMember) bool { return m.sess.isRefusedQueue() }) {
-			all[g.text] = g.hasEnded()
-		}
-	}
-	return all
-}
-
-// ShareGroup describes the share group with a filter from ShareFilters, or returns nil if there is none. It takes
+// ShareGroup describes the share group with a filter from ShareFiltersOf, or returns nil if there is none. It takes
 // the apply lock, and may block on the disk.
 func (s *Store) ShareGroup(filter string) (*ShareGroup, error) {
 	out, queues, v := s.shareMembers(filter)

@@ -9,7 +9,6 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
-	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
 
 // ShareStrategy says how the share groups of one name distribute messages among their members. The values are
@@ -33,8 +32,7 @@ func (t *visibleState) strategyOf(g *group) ShareStrategy {
 	if len(t.shareStrategies) == 0 || t.level < levelV040 {
 		return ShareSpread
 	}
-	name, _, _ := topics.SplitShared(g.text)
-	return cmp.Or(t.shareStrategies[name], ShareSpread)
+	return cmp.Or(t.shareStrategies[g.name()], ShareSpread)
 }
 
 // ShareStrategies returns the strategies, beginning with the default.
@@ -62,10 +60,8 @@ func (st *state) setShareStrategy(name string, strategy ShareStrategy) {
 		delete(all, name)
 	}
 	st.updateVisible(func(t *visibleState) { t.shareStrategies = all })
-	for _, g := range st.groups {
-		if of, _, _ := topics.SplitShared(g.text); of == name {
-			st.resetGroup(g)
-		}
+	for _, g := range st.groupIndex.byName[name] {
+		st.resetGroup(g)
 	}
 }
 

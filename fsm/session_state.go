@@ -146,6 +146,8 @@ type group struct {
 	plan  *dispatchPlan // nil until applier.planOf has computed it
 	// isMatched is set while it is in the trie of shared subscriptions, which is until it has ended.
 	isMatched bool
+	// endedWeight is what it counts in groupIndex.ended.
+	endedWeight int
 	// members is sorted by filter ID and never changed in place.
 	members atomic.Pointer[[]groupMember]
 }
@@ -196,6 +198,7 @@ func (st *state) indexSub(s *sess, n *sub) {
 			st.visible.shared.Set(g.inner, append(slices.Clone(at), g))
 		}
 		g.put(s, n)
+		st.groupIndex.update(g)
 		return
 	}
 	if st.filters[n.filter.text] == nil {
@@ -216,6 +219,7 @@ func (st *state) unindexSub(s *sess, n *sub) {
 			g.isMatched = false
 			st.unindexGroup(g)
 		}
+		st.groupIndex.update(g)
 		return
 	}
 	if len(n.filter.subs) == 0 {

@@ -37,6 +37,7 @@ type state struct {
 	parkedWills map[parkedWillKey]*logpb.Former
 	filters     map[string]*filter // of non-shared subscriptions, by text
 	groups      map[string]*group  // by the full text, $share/name/filter
+	groupIndex  groupIndex
 
 	sentMessages sentMessages
 
@@ -171,6 +172,7 @@ func newState(node string) *state {
 		parkedWills:   map[parkedWillKey]*logpb.Former{},
 		filters:       map[string]*filter{},
 		groups:        map[string]*group{},
+		groupIndex:    newGroupIndex(),
 		backlogged:    map[*filter]struct{}{},
 		stored:        count,
 		visits:        new(atomic.Uint64),

@@ -359,6 +359,9 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 		return KindLimit, "throttled, because its tenant is filling a queue or history that others share", "find the client that publishes far more than usual; the park's alarm names the queue or history"
 	case "user_connections", "subscriptions", "shared_groups":
 		return KindLimit, "limit of " + strings.ReplaceAll(reason, "_", " ") + " reached", "raise the user's or the node's limit, or reduce the client's usage"
+	case "ended_groups":
+		return KindLimit, "no new share group, because too many have ended with messages set aside",
+			"retry those messages, or discard them with mqcluster share refused --clear --ended; give workers a fixed group name"
 	case "message_rate", "byte_rate":
 		return KindLimit, "throttled for exceeding its rate limit", "raise the user's or the node's rate limit, or reduce the client's publish rate"
 

@@ -33,16 +33,20 @@ func (collector) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector. It omits a group that it cannot measure completely.
 func (c collector) Collect(ch chan<- prometheus.Metric) {
-	all, left := c.filtersByName(), maxMeasuredFilters
-	ended := endedGroups(c.Store)
-	others := slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(name string) bool { return ended[name] })
-	for _, name := range append(others, slices.Sorted(maps.Keys(ended))...) {
-		cost := max(len(all[name]), 1)
+	hasEnded, left := c.names(), maxMeasuredFilters
+	all := slices.Sorted(maps.Keys(hasEnded))
+	ended := slices.DeleteFunc(slices.Clone(all), func(name string) bool { return !hasEnded[name] })
+	for _, name := range append(slices.DeleteFunc(all, func(name string) bool { return hasEnded[name] }), ended...) {
+		if left == 0 {
+			return
+		}
+		filters := c.Store.ShareFiltersOf(name)
+		cost := max(len(filters), 1)
 		if cost > left || Kind.CheckName(name) != nil {
 			continue
 		}
 		left -= cost
-		g, err := c.describe(context.Background(), name, all[name])
+		g, err := c.describe(context.Background(), name, filters)
 		if err != nil {
 			ch <- prometheus.NewInvalidMetric(backlogDesc, err)
 			return

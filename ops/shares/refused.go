@@ -21,8 +21,8 @@ import (
 
 // filtersOf returns the filters of a share group, or an error if it has no members, strategy or refused messages.
 func (s *Service) filtersOf(name string) ([]string, error) {
-	filters, found := s.filtersByName()[name]
-	if !found {
+	filters := s.Store.ShareFiltersOf(name)
+	if len(filters) == 0 && s.objects().Shares[name] == "" {
 		return nil, cmp.Or[error](api.CheckShareName(name), fault.ShareNotFound.New(name))
 	}
 	return filters, nil
@@ -189,31 +189,15 @@ func (s *Service) checkRoom(filters []string) (left int, full string, _ error) {
 // of the groups that have nothing but refused messages. It leaves out what it cannot read, because a node whose store fails
 // has an alarm of its own.
 func RefusedCounts(store State) (counts map[string]int, ended []string) {
-	counts = map[string]int{}
-	isEnded := endedGroups(store)
-	for filter := range store.ShareFiltersWithRefused() {
+	counts, hasEnded := map[string]int{}, store.ShareNames()
+	for _, filter := range store.ShareFiltersWithRefused() {
 		name, _, _ := topics.SplitShared(filter)
-		if isEnded[name] {
-			continue
-		}
-		if g, err := store.ShareGroup(filter); err == nil && g != nil && g.Refused > 0 {
+		if hasEnded[name] {
+			ended = append(ended, name)
+		} else if g, err := store.ShareGroup(filter); err == nil && g != nil && g.Refused > 0 {
 			counts[name] += int(g.Refused)
 		}
 	}
-	return counts, slices.Sorted(maps.Keys(isEnded))
-}
-
-// endedGroups returns the names of the share groups that have refused messages, and no members with any filter.
-func endedGroups(store State) map[string]bool {
-	names, hasEnded := map[string]bool{}, store.ShareFiltersWithRefused()
-	if len(hasEnded) == 0 {
-		return names
-	}
-	for _, filter := range store.ShareFilters() {
-		name, _, _ := topics.SplitShared(filter)
-		others, isKnown := names[name]
-		names[name] = hasEnded[filter] && (others || !isKnown)
-	}
-	maps.DeleteFunc(names, func(_ string, isEnded bool) bool { return !isEnded })
-	return names
+	slices.Sort(ended)
+	return counts, slices.Compact(ended)
 }

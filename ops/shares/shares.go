@@ -16,7 +16,6 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
-	"github.com/mqcluster/mqcluster/mqtt/topics"
 	"github.com/mqcluster/mqcluster/ops/change"
 	"github.com/mqcluster/mqcluster/ops/listing"
 	"github.com/mqcluster/mqcluster/ops/resource"
@@ -29,9 +28,10 @@ type State interface {
 	Limits() fsm.Limits
 	ObjectsFor(one fsm.Object) fsm.Objects
 	PlanSharePurge(filter string) (*logpb.Trim, error)
-	ShareFilters() []string
-	ShareFiltersWithRefused() map[string]bool
+	ShareFiltersOf(name string) []string
+	ShareFiltersWithRefused() []string
 	ShareGroup(filter string) (*fsm.ShareGroup, error)
+	ShareNames() map[string]bool
 	View() fsm.View
 	Wall(stamp int64) time.Time
 }
@@ -55,7 +55,7 @@ func (s *Service) Register(o *api.Operations) error {
 func (s *Service) SetShare(ctx context.Context, r api.ShareRequest) (api.Change, error) {
 	out, err := Kind.Set(ctx, s.Changes, resource.Request{Name: r.Name, IfVersion: r.IfVersion},
 		func(fsm.Objects) (Definition, error) { return Definition{r.Strategy}, nil })
-	switch filters := len(s.filtersByName()[r.Name]); {
+	switch filters := len(s.Store.ShareFiltersOf(r.Name)); {
 	case err != nil:
 	case hasOrderPerFilter(r.Strategy, filters):
 		out.Warn(fault.ShareOrderPerFilter.New())
@@ -71,23 +71,21 @@ func hasOrderPerFilter(strategy string, filters int) bool {
 
 func (s *Service) objects() fsm.Objects { return s.Store.ObjectsFor(Kind.Object("")) }
 
-// filtersByName returns the filters of each group that has members, a strategy or refused messages.
-func (s *Service) filtersByName() map[string][]string {
-	all := map[string][]string{}
+// names returns each group that has members, a strategy or refused messages, and whether it has ended.
+func (s *Service) names() map[string]bool {
+	all := s.Store.ShareNames()
 	for name := range s.objects().Shares {
-		all[name] = nil
-	}
-	for _, filter := range s.Store.ShareFilters() {
-		name, _, _ := topics.SplitShared(filter)
-		all[name] = append(all[name], filter)
+		if _, exists := all[name]; !exists {
+			all[name] = false
+		}
 	}
 	return all
 }
 
 // ListShares returns a page of the share groups. It measures only the backlogs of that page.
 func (s *Service) ListShares(ctx context.Context, q api.ShareQuery) (api.Page[api.ShareGroup], error) {
-	all, search := s.filtersByName(), strings.ToLower(q.Search)
-	maps.DeleteFunc(all, func(name string, _ []string) bool { return !listing.ContainsFold(name, search) })
+	all, search := s.names(), strings.ToLower(q.Search)
+	maps.DeleteFunc(all, func(name string, _ bool) bool { return !listing.ContainsFold(name, search) })
 	page := api.Page[api.ShareGroup]{Items: []api.ShareGroup{}, Total: new(len(all))}
 	bytesLeft := api.PageBytes(ctx, api.ListBytes)
 	if q.Brief {
@@ -101,7 +99,7 @@ func (s *Service) ListShares(ctx context.Context, q api.ShareQuery) (api.Page[ap
 			page.Next = page.Items[len(page.Items)-1].Name
 			break
 		}
-		g, err := s.describe(ctx, name, all[name])
+		g, err := s.describe(ctx, name, s.Store.ShareFiltersOf(name))
 		if err != nil {
 			return page, err
 		}

@@ -298,6 +298,7 @@ func (p *process) Leased() bool                                  { return p.cons
 func (p *process) Queues(topic string) bool                      { return p.store.Queues(topic) }
 func (p *process) Groups(topic string, last *fsm.GroupCount) int { return p.store.Groups(topic, last) }
 func (p *process) Reached() uint32                               { return p.store.Reached() }
+func (p *process) TooManyEndedGroups(filter string) bool         { return p.store.TooManyEndedGroups(filter) }
 func (p *process) GroupsOf(filter string) int                    { return p.store.GroupsOf(filter) }
 func (p *process) Locked(f func(at session.Pos, view func() fsm.View)) {
 	p.store.Locked(f)

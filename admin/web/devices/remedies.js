@@ -291,6 +291,10 @@ export const remedies = {
   },
   user_connections: { pages: ['user'], cause: '已达到用户的连接数上限', zh: '提高用户或节点的限额，或减少客户端的用量' },
   subscriptions: { pages: ['user', 'subscriptions'], cause: '已达到订阅数上限', zh: '提高用户或节点的限额，或减少客户端的用量' },
+  ended_groups: {
+    pages: ['pools'], cause: '已结束且留有搁置消息的共享订阅组过多，无法创建新组',
+    en: 'retry or discard those messages, and give workers a fixed group name', zh: '重试或丢弃这些消息，并为工作进程使用固定的组名',
+  },
   shared_groups: { pages: ['user', 'pools'], cause: '已达到共享订阅组数上限', zh: '提高用户或节点的限额，或减少客户端的用量' },
   message_rate: { pages: ['user', 'device'], cause: '因超过消息速率限制被限速', zh: '提高用户或节点的速率限制，或降低客户端的发布速率' },
   byte_rate: { pages: ['user', 'device'], cause: '因超过字节速率限制被限速', zh: '提高用户或节点的速率限制，或降低客户端的发布速率' },

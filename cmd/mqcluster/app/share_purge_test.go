@@ -15,14 +15,17 @@ func TestOnlyTheCountedGroupsAreCleared(t *testing.T) {
 	group := func(name string, refused int64, members int) api.ShareGroup {
 		return api.ShareGroup{Name: name, ShareBacklog: api.ShareBacklog{Refused: refused}, MemberCount: members}
 	}
-	lists, cleared := make(chan []api.ShareGroup, 2), make(chan string, 4)
-	lists <- []api.ShareGroup{group("grows", 1, 0), group("returns", 1, 0), group("same", 1, 0)}
-	lists <- []api.ShareGroup{group("grows", 2, 0), group("new", 1, 0), group("returns", 1, 1), group("same", 1, 0)}
+	cleared := make(chan string, 4)
+	counted := []api.ShareGroup{group("grows", 1, 0), group("lives", 1, 1), group("returns", 1, 0), group("same", 1, 0)}
+	later := map[string]api.ShareGroup{
+		"grows": group("grows", 2, 0), "lives": group("lives", 1, 0), "returns": group("returns", 1, 1), "same": group("same", 1, 0),
+	}
 	run := verbsWith(t, program, func(o *api.Operations) {
 		o.ListShares = func(context.Context, api.ShareQuery) (api.Page[api.ShareGroup], error) {
 			_, err := person.WriteString("3\n")
-			return api.Page[api.ShareGroup]{Items: <-lists}, err
+			return api.Page[api.ShareGroup]{Items: counted}, err
 		}
+		o.ShowShare = func(_ context.Context, name string) (api.ShareGroup, error) { return later[name], nil }
 		o.DiscardShareRefused = func(_ context.Context, q api.ShareSelection) (connector.Moved, error) {
 			cleared <- q.Name
 			return connector.Moved{Messages: 1}, nil

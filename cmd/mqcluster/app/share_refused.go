@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -42,7 +44,7 @@ no members, after a confirmation.`,
 			}
 			switch {
 			case ended && discard && len(args) == 0:
-				return discardEnded(ctx, cmd, r, c, confirm)
+				return discardEnded(cmd, r, c, confirm)
 			case ended || len(args) == 0:
 				return cli.Usagef("name a GROUP, or use --clear --ended for all groups that have no members")
 			case confirm.dryRun:
@@ -111,57 +113,46 @@ func settleAll(ctx context.Context, step api.Do[api.ShareSelection, connector.Mo
 	})
 }
 
-// eachEnded calls f for the share groups that have refused messages and no members. It goes page by page, so that a group has
-// little time to get a member in between.
-func eachEnded(ctx context.Context, c *api.Client, f func(api.ShareGroup) error) error {
-	for q, more := (api.ShareQuery{Brief: true}), true; more; more = q.Cursor != "" {
-		page, err := c.ListShares(ctx, q)
-		if err != nil {
-			return err
-		}
-		for _, g := range page.Items {
-			if g.MemberCount > 0 || g.Refused == 0 {
-				continue
-			}
-			if err := f(g); err != nil {
-				return fmt.Errorf("share group %s: %w", cli.Printable(g.Name), err)
-			}
-		}
-		q.Cursor = page.Next
-	}
-	return nil
-}
-
-// discardEnded discards the refused messages of the share groups that have no members. It leaves a group that has ended, or
-// has set more aside, since they were counted.
-func discardEnded(ctx context.Context, cmd *cobra.Command, r *cli.Remote, c *api.Client, confirm bulkFlags) error {
-	counted, total := map[string]int64{}, int64(0)
-	err := eachEnded(ctx, c, func(g api.ShareGroup) error {
-		counted[g.Name], total = g.Refused, total+g.Refused
-		fmt.Fprintf(r.Err, "%s: %s\n", cli.Printable(g.Name), connectors.CountMessages(int(g.Refused)))
-		return nil
+// discardEnded discards the refused messages of the share groups that have no members. They can be thousands, so each request
+// has a timeout of its own.
+func discardEnded(cmd *cobra.Command, r *cli.Remote, c *api.Client, confirm bulkFlags) error {
+	ctx, total := cmd.Context(), 0
+	groups, _, err := cli.FetchPages(math.MaxInt, func(cursor string, size int) (api.Page[api.ShareGroup], error) {
+		return cli.CallPaced(ctx, r, c.ListShares, api.ShareQuery{Brief: true, Cursor: cursor, Limit: size})
 	})
 	if err != nil {
 		return err
 	}
-	return confirm.discardCounted(cmd, r, int(total), "that share groups without members have set aside", func(ctx context.Context, c *api.Client) error {
+	groups = slices.DeleteFunc(groups, func(g api.ShareGroup) bool { return g.MemberCount > 0 || g.Refused == 0 })
+	for _, g := range groups {
+		total += int(g.Refused)
+		fmt.Fprintf(r.Err, "%s: %s\n", cli.Printable(g.Name), connectors.CountMessages(int(g.Refused)))
+	}
+	return confirm.discardCounted(cmd, r, total, "that share groups without members have set aside", func(_ context.Context, c *api.Client) error {
 		var sum connector.Moved
-		groups := 0
-		err := eachEnded(ctx, c, func(g api.ShareGroup) error {
-			if g.Refused > counted[g.Name] {
-				return nil
-			}
-			moved, err := settleAll(ctx, c.DiscardShareRefused, api.ShareSelection{Name: g.Name})
+		cleared := 0
+		for _, g := range groups {
+			moved, err := discardIfUnchanged(ctx, r, c, g)
 			if err != nil && fault.From(err).Code != fault.ShareNotFound {
-				return err
+				return fmt.Errorf("share group %s: %w", cli.Printable(g.Name), err)
 			}
-			sum.Messages, groups = sum.Messages+moved.Messages, groups+1
-			return nil
-		})
-		return r.Show(sum, err, func() {
-			fmt.Fprintf(r.Out, "%s discarded; share groups cleared: %d\n", connectors.CountMessages(sum.Messages), groups)
+			sum.Messages, cleared = sum.Messages+moved.Messages, cleared+min(moved.Messages, 1)
+		}
+		return r.Show(sum, nil, func() {
+			fmt.Fprintf(r.Out, "%s discarded; share groups cleared: %d\n", connectors.CountMessages(sum.Messages), cleared)
 		})
 	})
+}
+
+// discardIfUnchanged discards the refused messages of a group, unless it has got a member or more of them since they were counted.
+func discardIfUnchanged(ctx context.Context, r *cli.Remote, c *api.Client, counted api.ShareGroup) (connector.Moved, error) {
+	g, err := cli.CallPaced(ctx, r, c.ShowShare, counted.Name)
+	if err != nil || g.MemberCount > 0 || g.Refused > counted.Refused {
+		return connector.Moved{}, err
+	}
+	return settleAll(ctx, func(ctx context.Context, s api.ShareSelection) (connector.Moved, error) {
+		return cli.CallPaced(ctx, r, c.DiscardShareRefused, s)
+	}, api.ShareSelection{Name: g.Name})
 }
 
 // settleRefused retries or discards the selected messages of one group, and prints the result.

@@ -184,14 +184,27 @@ func TestJobFollowsTheRulesOfAToken(t *testing.T) {
 			"--auth.jwt.rules-claim", "acl",
 		}})
 		n := c.Nodes[0]
-		join := func(id, denied string) *harness.Client {
+		connect := func(o rawmqtt.Connect, denied string) *harness.Client {
 			token := issuer.Token(t, map[string]any{"acl": []string{"deny subscribe " + denied}})
-			w := harness.Login{Address: n.TLS, TLS: c.ClientTLS, User: "gw7", Pass: token}.Must(t, harness.Clean(id))
+			return harness.Login{Address: n.TLS, TLS: c.ClientTLS, User: "gw7", Pass: token}.Must(t, o)
+		}
+		join := func(id, denied string) *harness.Client {
+			w := connect(harness.Clean(id), denied)
 			w.Sub(rawmqtt.Sub("$share/g/meters/#", 1))
 			return w
 		}
 		lab, hall, source := join("lab", "meters/hall"), join("hall", "meters/lab"), harness.ConnectPublisher(t, n.Plain)
 		lab.Wants(publishReadings(source, "meters/lab", 1, 10)...)
 		hall.Wants(publishReadings(source, "meters/hall", 1, 10)...)
+
+		// A worker that returns with a better token gets what its old one denied.
+		lab.Disconnect(0)
+		hall.Disconnect(0)
+		w := connect(harness.Persistent("w", 3600), "meters/lab")
+		w.Sub(rawmqtt.Sub("$share/h/meters/#", 1))
+		w.Disconnect(0)
+		time.Sleep(time.Second) // The disconnect is applied.
+		waiting := publishReadings(source, "meters/lab", 1, 3)
+		connect(harness.Persistent("w", 3600), "meters/hall").Wants(waiting...)
 	})
 }
