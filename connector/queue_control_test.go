@@ -2,6 +2,7 @@ package connector
 
 import (
 	"encoding/json"
+	"errors"
 	"math"
 	"slices"
 	"strings"
@@ -12,10 +13,13 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/mqcluster/mqcluster/api/connector"
+	"github.com/mqcluster/mqcluster/connector/bridge"
 	"github.com/mqcluster/mqcluster/connector/sink"
 	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/mqtt/client"
+	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
@@ -160,6 +164,28 @@ func TestTenantStaysRefusedWhenItsMessagesAreSkippedAndRetried(t *testing.T) {
 		if r := d.newRejection("k", live, 0); (r.Refused != nil) != isKept {
 			t.Errorf("a rejected QoS 0 message of %s becomes %v", publisher, r)
 		}
+	}
+}
+
+func TestFullBridgeLeavesARejectedMessageOnTheRemoteBroker(t *testing.T) {
+	d := newDesk(t, deskSink)
+	d.apply(&logpb.Item{Kind: &logpb.Item_SettingPut{SettingPut: &logpb.SettingPut{Key: "queue.total_messages", Value: "50"}}})
+	for range 100 {
+		d.publish("a", strings.Repeat("x", 10_000), false)
+	}
+	trimmer := d.store.NewTrimmer()
+	trims, err := trimmer.Plan(0)
+	if err == nil {
+		err = trimmer.Propose(trims, func(it *logpb.Item) error { d.apply(it); return nil }, func(*logpb.Trim) {})
+	}
+	r := &runner{m: d.Manager, name: "k", client: fsm.ConnectorClient("k")}
+	if err != nil || !d.store.FullQueues().Refuses(r.client, "") {
+		t.Fatalf("the full queues are %v: %v", d.store.FullQueues(), err)
+	}
+	m := &session.Message{Topic: "in/1", QoS: 1}
+	err = r.rejectForBridge(t.Context(), bridge.Rejection{Message: m, Way: spec.In, Reason: errors.New("not authorised")})
+	if !errors.Is(err, client.Reason(codec.ReasonQuotaExceeded)) {
+		t.Errorf("the rejection returned %v, want a refusal for lack of room", err)
 	}
 }
 

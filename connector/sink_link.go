@@ -2,6 +2,7 @@ package connector
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/mqcluster/mqcluster/connector/bridge"
@@ -9,6 +10,8 @@ import (
 	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/mqtt/client"
+	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
@@ -58,8 +61,13 @@ func (r *runner) Settle(ctx context.Context, s sink.Settlement) error {
 	return r.proposeSettlement(ctx, note)
 }
 
-// rejectForBridge adds a bridge's message to the rejected queue, and blocks until that is applied.
+// rejectForBridge adds a bridge's message to the rejected queue, and blocks until that is applied. While the connector
+// is full, it fails for an incoming QoS 1 or 2 message, which therefore stays on the remote broker.
 func (r *runner) rejectForBridge(ctx context.Context, b bridge.Rejection) error {
+	if b.Way == spec.In && b.Message.QoS > 0 && r.m.Store.FullQueues().Refuses(r.client, "") {
+		return fmt.Errorf("all incoming messages wait, because this connector's queue is too full to keep a rejected one on %.80q: %w",
+			b.Message.Topic, client.Reason(codec.ReasonQuotaExceeded))
+	}
 	one := rejectedMessage{Message: sink.Message{Message: *b.Message, At: b.At}, inbound: b.Way == spec.In}
 	one.reason, one.code = describe(b.Reason)
 	stamps, err := r.m.Store.Moments([]session.Pos{b.At})

@@ -279,7 +279,7 @@ func (r *Relay) relayPublish(ctx context.Context, out []byte, k packet, truncate
 	switch {
 	case unfit != nil:
 		if err := r.Reject(ctx, r.newRejection(src, k.from.way, p.PacketID, unfit)); err != nil {
-			return nil, err
+			return out, err
 		}
 		return out, k.from.ackDropped(p.QoS, p.PacketID)
 	case src.Deadline != 0:
