@@ -32,14 +32,37 @@ func (p *Plan) planDatabase() error {
 	}
 	p.notes = append(p.notes, notes...)
 	p.planRetained(db)
+	p.planSessions(db)
+	return nil
+}
+
+func (p *Plan) planSessions(db *mosquitto.Database) {
+	var unsubscribed []string
 	for _, c := range db.Clients {
 		v, why := p.planSession(db, c)
+		if v == mosquitto.Taken && len(c.Subscriptions) == 0 {
+			unsubscribed = append(unsubscribed, c.ID)
+		}
 		p.notes = append(p.notes, mosquitto.Note{
 			File: p.cfg.Database, Verdict: v, Why: why,
 			Text: fmt.Sprintf("session of client %s, %d subscriptions, %d messages", c.ID, len(c.Subscriptions), len(c.Queue)),
 		})
 	}
-	return nil
+	p.noteUnsubscribed(unsubscribed)
+}
+
+// noteUnsubscribed reports the imported sessions that have no subscription. They are the only sign of share groups in a database.
+func (p *Plan) noteUnsubscribed(clients []string) {
+	const maxNamed = 10
+	if len(clients) == 0 {
+		return
+	}
+	p.notes = append(p.notes, mosquitto.Note{
+		File: p.cfg.Database, Verdict: mosquitto.NotSupported,
+		Text: fmt.Sprintf("%d sessions without a subscription, such as %.500s", len(clients), strings.Join(clients[:min(len(clients), maxNamed)], ", ")),
+		Why: "mosquitto does not save shared subscriptions ($share), so these clients may be workers: every worker must subscribe again " +
+			"before the publishers move, or their jobs have no subscriber; a client that only publishes needs nothing",
+	})
 }
 
 // maxPayloadBytes is the largest payload that fits into an import batch.

@@ -229,3 +229,24 @@ func TestImportParts(t *testing.T) {
 		t.Errorf("an empty session has %d parts", n)
 	}
 }
+
+// Mosquitto saves the session of a worker, but not its shared subscription.
+func TestReportNamesSessionsWithoutSubscription(t *testing.T) {
+	subscriber := &mosquitto.Client{ID: "valve", Expiry: 60, Subscriptions: []mosquitto.Subscription{{Filter: "command"}}}
+	for want, clients := range map[string][]*mosquitto.Client{
+		"": {subscriber, {ID: "clean"}},
+		"2 sessions without a subscription, such as a, b": {{ID: "a", Expiry: 60}, subscriber, {ID: "b", Expiry: 60}},
+	} {
+		p := plan(t, memoryFiles{"m.conf": "listener 1883\nallow_anonymous true\n"})
+		p.planSessions(&mosquitto.Database{Version: 6, Clients: clients})
+		got := ""
+		for _, n := range p.notes {
+			if n.Verdict == mosquitto.NotSupported && strings.Contains(n.Why, "does not save shared subscriptions") {
+				got += n.Text
+			}
+		}
+		if got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
