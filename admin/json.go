@@ -38,6 +38,8 @@ func unmarshalBody(text []byte, into any) error {
 	}
 	e, is := errors.AsType[*jsontext.SyntacticError](err)
 	switch {
+	case err == nil:
+		return checkNonzeroFields(text, reflect.ValueOf(into).Elem())
 	case !is:
 		return err
 	case errors.Is(e, jsontext.ErrDuplicateName):
@@ -48,6 +50,29 @@ func unmarshalBody(text []byte, into any) error {
 		return errors.New("the JSON value is incomplete")
 	}
 	return fmt.Errorf("the %s is not one valid JSON value: see byte %d", describeField(e.JSONPointer), e.ByteOffset+1)
+}
+
+// checkNonzeroFields returns an error if a field of v with the tag nonzero is zero although text, its JSON, has that field.
+func checkNonzeroFields(text []byte, v reflect.Value) error {
+	if v.Kind() != reflect.Struct {
+		return nil
+	}
+	for f, field := range v.Fields() {
+		if _, tagged := f.Tag.Lookup("nonzero"); !tagged || !field.IsZero() {
+			continue
+		}
+		var members map[string]jsontext.Value
+		if err := json.Unmarshal(text, &members); err != nil {
+			return err
+		}
+		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+		for member := range members {
+			if strings.EqualFold(member, name) {
+				return fmt.Errorf("the field %q must not be empty, 0 or null: specify a value, or omit the field", name)
+			}
+		}
+	}
+	return nil
 }
 
 // describeField returns a text such as: field "users/0/name". The names are not escaped, or a secret in one would not be redacted.

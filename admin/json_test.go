@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/api/connector"
 	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
@@ -171,4 +172,32 @@ func FuzzUnmarshalBody(f *testing.F) {
 			t.Errorf("%q has the name %q", text, got.Name)
 		}
 	})
+}
+
+// An unset variable in a script must not widen what is deleted.
+func TestEmptySelectorsAreRefused(t *testing.T) {
+	share, sessions, skip := reflect.TypeFor[api.ShareSelection](), reflect.TypeFor[api.SessionSelection](), reflect.TypeFor[connector.Skip]()
+	for _, tt := range []struct {
+		request       reflect.Type
+		text, refused string
+	}{
+		{share, `{"position":0}`, "position"},
+		{share, `{"Position":null}`, "position"},
+		{share, `{"position":0,"backlog":true}`, "position"},
+		{share, `{}`, ""},
+		{share, `{"up_to":0}`, ""}, // The dashboard sends this for all messages.
+		{share, `{"position":7,"up_to":0}`, ""},
+		{sessions, `{"user":"","away_for":"1s"}`, "user"},
+		{sessions, `{"user":null,"away_for":"1s"}`, "user"},
+		{sessions, `{"user":"app","away_for":""}`, "away_for"},
+		{sessions, `{"user":"app","dry_run":false}`, ""},
+		{sessions, `{"away_for":"1s"}`, ""},
+		{skip, `{"count":0}`, "count"},
+		{skip, `{"name":"","up_to":0}`, ""},
+	} {
+		err := unmarshalBody([]byte(tt.text), reflect.New(tt.request).Interface())
+		if (err == nil) != (tt.refused == "") || err != nil && !strings.Contains(err.Error(), tt.refused+`" must not be empty`) {
+			t.Errorf("%s as %s: %v", tt.text, tt.request, err)
+		}
+	}
 }

@@ -176,9 +176,10 @@ type SessionPurged struct {
 
 // SessionSelection selects the offline sessions to end.
 type SessionSelection struct {
-	User string `json:"user,omitempty"` // end only the sessions of this user
+	User string `json:"user,omitempty" nonzero:""` // end only the sessions of this user; it may be absent, but not empty
 	// End only sessions that have been offline for at least this duration of cluster time, such as 90m or 30d.
-	AwayFor string `json:"away_for,omitempty"`
+	// It may be absent, but not empty.
+	AwayFor string `json:"away_for,omitempty" nonzero:""`
 	DryRun  bool   `json:"dry_run,omitempty"` // report what would happen, and change nothing
 }
 
@@ -195,7 +196,7 @@ func (q SessionSelection) AuditDetail() string {
 	return strings.Join(words, " ")
 }
 
-// SessionsEnded is the result of ending the selected sessions.
+// SessionsEnded is the result of ending the selected sessions. Its warnings name the share groups that end with them.
 type SessionsEnded struct {
 	Change
 	Ended int `json:"ended"` // the number of sessions that were ended

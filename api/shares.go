@@ -87,9 +87,9 @@ type ShareRefused struct {
 
 // ShareSelection selects refused messages of a share group.
 type ShareSelection struct {
-	Name     string `json:"name,omitempty" path:"name"` // the NAME in $share/NAME/FILTER
-	Position uint64 `json:"position,omitempty"`         // the position of one message; absent: all of them
-	UpTo     uint64 `json:"up_to,omitempty"`            // up_to from the previous response, if its more field was true
+	Name     string `json:"name,omitempty" path:"name"`    // the NAME in $share/NAME/FILTER
+	Position uint64 `json:"position,omitempty" nonzero:""` // the position of one message, never 0; absent: all of them
+	UpTo     uint64 `json:"up_to,omitempty"`               // up_to from the previous response, if its more field was true
 	// Discard all messages that wait for a member, instead of the refused ones. Those that members hold are kept.
 	Backlog bool `json:"backlog,omitempty"`
 }

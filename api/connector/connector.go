@@ -117,9 +117,9 @@ type Counts struct {
 
 // Skip moves the oldest queued messages to the refused ones.
 type Skip struct {
-	Name  string `json:"name" path:"name"` // the name of the connector
-	Count int    `json:"count,omitempty"`  // the number of messages; default 1
-	UpTo  uint64 `json:"up_to,omitempty"`  // up_to from the previous response, if its more field was true
+	Name  string `json:"name" path:"name"`           // the name of the connector
+	Count int    `json:"count,omitempty" nonzero:""` // the number of messages, at least 1; default 1
+	UpTo  uint64 `json:"up_to,omitempty"`            // up_to from the previous response, if its more field was true
 }
 
 // Retry queues the refused messages again.
