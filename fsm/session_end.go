@@ -64,3 +64,18 @@ func (s *Store) CountOwnQueues(clients []string) (total int, err error) {
 	}
 	return total, nil
 }
+
+// CountShareMembers returns how many of these sessions are members of each share group, by its filter. It does not block.
+func (s *Store) CountShareMembers(clients []string) map[string]int {
+	visible, members := s.visible.Load(), map[string]int{}
+	for _, client := range clients {
+		if o := visible.session(client); o != nil {
+			for _, n := range o.subList() {
+				if n.isShared() {
+					members[n.Filter]++
+				}
+			}
+		}
+	}
+	return members
+}

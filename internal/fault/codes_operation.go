@@ -60,6 +60,11 @@ var (
 		"the group has several filters, and messages stay in order only within each of them: subscribe with one filter that matches all messages whose order matters")
 	ShareUnused = declare(noKind, "share_unused",
 		"no member has joined share group %q: check that the name is as in the workers' filter, $share/NAME/FILTER", "name")
+	ShareEnds = declare(noKind, "share_ends", "share group %.200q ends with its last member: its waiting jobs (%s) are set aside, "+
+		"and it receives no new jobs until a worker subscribes again", "filter", "jobs")
+	ShareEndsWithLoss = declare(noKind, "share_ends_with_loss", "share group %.200q ends with its last member: its waiting jobs (%s) are deleted, "+
+		"and it receives no new jobs until a worker subscribes again", "filter", "jobs")
+	MoreSharesEnd     = declare(noKind, "more_shares_end", "more share groups (%s) end in the same way, with their waiting jobs (%s)", "groups", "jobs")
 	HistoryRecordsAll = declare(noKind, "history_records_all", "history %s records every topic, so all QoS 0 messages go through the Raft log and cost as much as QoS 1: "+
 		"to avoid that, narrow the filter or turn off its qos0 option", "name")
 	HistoryWithoutPresence = declare(noKind, "history_without_presence",

@@ -31,6 +31,7 @@ type State interface {
 	Briefs(names []string) []fsm.SessionBrief
 	Connectors() map[string]*logpb.Connector
 	CountOwnQueues(clients []string) (int, error)
+	CountShareMembers(clients []string) map[string]int
 	Counts() fsm.Counts
 	EachSession(yield func(fsm.SessionBrief) bool)
 	Limits() fsm.Limits
@@ -40,6 +41,7 @@ type State interface {
 	Ranked(clients []string, o fsm.QueueOrder, cursor string) ([]fsm.Backlog, error)
 	Reached() uint32
 	Session(client string) *logpb.Session
+	ShareGroup(filter string) (*fsm.ShareGroup, error)
 	Stamp() int64
 	UnderWay(client string) (sending, receiving int)
 	ListingView() fsm.View

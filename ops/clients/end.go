@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/mqcluster/mqcluster/alarm/prose"
 	"github.com/mqcluster/mqcluster/api"
@@ -30,7 +31,13 @@ func (s *Service) EndSession(ctx context.Context, client string) (api.Change, er
 			return api.Change{}, fault.Errorf(fault.Conflict, "session %q belongs to an import or a share group, and ends with it", client)
 		}
 	}
-	return s.Changes.Commit(ctx, &logpb.Item{Kind: &logpb.Item_SessionEnd{SessionEnd: &logpb.SessionEnd{Client: client}}})
+	groups, err := s.shareGroupsOf([]string{client})
+	if err != nil {
+		return api.Change{}, err
+	}
+	out, err := s.Changes.Commit(ctx, &logpb.Item{Kind: &logpb.Item_SessionEnd{SessionEnd: &logpb.SessionEnd{Client: client}}})
+	out.Warn(s.shareWarnings(ctx, groups, s.hasEnded)...)
+	return out, err
 }
 
 // EndSessions deletes the offline sessions that q selects, in batches. Apply checks each of them again, so a client that
@@ -59,7 +66,12 @@ func (s *Service) EndSessions(ctx context.Context, q api.SessionSelection) (out 
 	defer func() {
 		api.AuditSteps(ctx, prose.Count(out.Ended, "session")+", "+prose.Count(out.Messages, "queued message"))
 	}()
+	groups, err := s.shareGroupsOf(slices.Concat(batches...))
+	if err != nil {
+		return out, err
+	}
 	if q.DryRun {
+		out.Warn(s.shareWarnings(ctx, groups, func(g affectedGroup) bool { return g.losesAllMembers })...)
 		return out, s.countBatches(ctx, batches, &out)
 	}
 	var last uint64
@@ -78,6 +90,7 @@ func (s *Service) EndSessions(ctx context.Context, q api.SessionSelection) (out 
 		}
 	}
 	out.Change, err = s.Changes.AwaitApplied(ctx, last)
+	out.Warn(s.shareWarnings(ctx, groups, s.hasEnded)...)
 	return out, err
 }
 

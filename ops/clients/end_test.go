@@ -2,6 +2,7 @@ package clients
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -113,5 +114,58 @@ func TestInterruptedEndIsAudited(t *testing.T) {
 	records, err := n.Changes.ListAudit(t.Context(), api.AuditQuery{Operation: "session/end"})
 	if err != nil || len(records) != 1 || records[0].Detail != "256 sessions, 0 queued messages" || records[0].Refused == "" {
 		t.Errorf("the audit log has %+v: %v", records, err)
+	}
+}
+
+func TestEndNamesTheShareGroupsThatEnd(t *testing.T) {
+	n := opstest.NewNode(t)
+	svc := &Service{Store: n.Store, Cluster: n.Cluster, Changes: n.Changes}
+	for client, group := range map[string]string{"a": "busy", "b": "busy", "c": "idle", "d": "mixed", "e": "returns"} {
+		n.MustPropose(offlineSession(client, "app", "$share/"+group+"/"+group))
+	}
+	n.MustPropose(offlineSession("f", "other", "$share/mixed/mixed"))
+	n.MustPropose(offlineSession("g", "other", "$share/mixed/mixed"))
+	n.Publish("busy", 40, time.Now())
+	n.Publish("mixed", 3, time.Now())
+	check := func(step string, got api.Change, err error, want ...error) {
+		t.Helper()
+		if err != nil || !slices.Equal(got.Warnings, fault.Texts(want)) {
+			t.Errorf("%s: %q, %v; want %q", step, got.Warnings, err, want)
+		}
+	}
+	busy, idle := fault.ShareEnds.New("$share/busy/busy", 40), fault.ShareEnds.New("$share/idle/idle", 0)
+
+	got, err := svc.EndSessions(t.Context(), api.SessionSelection{User: "app", DryRun: true})
+	check("the dry run", got.Change, err, busy, idle, fault.ShareEnds.New("$share/returns/returns", 0))
+
+	proposals := 0
+	n.BeforePropose = func() error {
+		if proposals++; proposals == 2 { // The sessions are selected by now.
+			n.MustPropose(&logpb.Item{Kind: &logpb.Item_Claim{Claim: &logpb.Claim{Client: "e", User: "app", Expiry: 60}}})
+		}
+		return nil
+	}
+	got, err = svc.EndSessions(t.Context(), api.SessionSelection{User: "app"})
+	check("the real run", got.Change, err, busy, idle)
+	if g, err := n.Store.ShareGroup("$share/busy/busy"); err != nil || g.Refused != 40 {
+		t.Errorf("the ended group is %+v: %v", g, err)
+	}
+
+	change, err := svc.EndSession(t.Context(), "f")
+	check("one of two members", change, err)
+	change, err = svc.EndSession(t.Context(), "g")
+	check("the last member", change, err, fault.ShareEnds.New("$share/mixed/mixed", 3))
+}
+
+func TestShareWarningsAreLimited(t *testing.T) {
+	n := opstest.NewNode(t)
+	svc := &Service{Store: n.Store, Cluster: n.Cluster, Changes: n.Changes}
+	for i := range maxShareWarnings + 2 {
+		n.MustPropose(offlineSession(fmt.Sprint("app-", i), "app", fmt.Sprintf("$share/g%d/jobs", i)))
+	}
+	n.Publish("jobs", 3, time.Now())
+	got, err := svc.EndSessions(t.Context(), api.SessionSelection{User: "app"})
+	if err != nil || len(got.Warnings) != maxShareWarnings+1 || got.Warnings[maxShareWarnings] != fault.MoreSharesEnd.New(2, 6).Error() {
+		t.Errorf("got %q, %v", got.Warnings, err)
 	}
 }

@@ -94,3 +94,19 @@ func TestDelayedClearFailsIfNotAppliedEverywhere(t *testing.T) {
 		}
 	}
 }
+
+func TestSessionEndShowsTheShareGroupsThatEnd(t *testing.T) {
+	const warning = "the pool ends"
+	change := api.Change{Warnings: []string{warning}}
+	run := verbsWith(t, strings.NewReader(""), func(o *api.Operations) {
+		o.EndSession = func(context.Context, string) (api.Change, error) { return change, nil }
+		o.EndSessions = func(context.Context, api.SessionSelection) (api.SessionsEnded, error) {
+			return api.SessionsEnded{Change: change, Ended: 1}, nil
+		}
+	})
+	for _, args := range []string{"worker", "--user app", "--user app --dry-run", "--user app --yes"} {
+		if _, errs, _ := run(strings.Fields("session end " + args)...); strings.Count(errs, warning) != 1 {
+			t.Errorf("%s: %s", args, errs)
+		}
+	}
+}

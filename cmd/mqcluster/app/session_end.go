@@ -27,6 +27,9 @@ confirmation. These flags never end the session of a connected client, even of o
 connects while the command runs. The time during which the whole cluster was down does not
 count towards --away-for.
 
+A share group ends with its last member: its waiting jobs are set aside, and it receives no new
+ones. The command warns of each such group, also with --dry-run and before it asks.
+
 The sessions of connectors, imports and share groups cannot be ended.`,
 		Example: `  mqcluster session end dev1
   mqcluster session end --user app --away-for 7d --dry-run`,
@@ -69,6 +72,7 @@ func endSessions(cmd *cobra.Command, r *cli.Remote, q api.SessionSelection, bulk
 		if err != nil {
 			return err
 		}
+		r.PrintWarnings(found.Warned)
 		if proceed, err := bulk.confirm(r, found, describeEnded("would end", found), "sessions", found.Ended); !proceed {
 			return err
 		}

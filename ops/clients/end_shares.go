@@ -1,0 +1,69 @@
+package clients
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/ops/listing"
+)
+
+// maxShareWarnings is how many share groups a response names.
+const maxShareWarnings = 20
+
+// affectedGroup is a share group with members whose sessions are about to be ended.
+type affectedGroup struct {
+	filter          string
+	jobs            int // in its backlog, or held by a member
+	losesAllMembers bool
+}
+
+// shareGroupsOf returns the share groups in which these sessions are members, those with the most jobs first.
+func (s *Service) shareGroupsOf(clients []string) (groups []affectedGroup, _ error) {
+	for filter, members := range s.Store.CountShareMembers(clients) {
+		g, err := s.Store.ShareGroup(filter)
+		if err != nil {
+			return nil, err
+		}
+		if g == nil {
+			continue
+		}
+		jobs := int(g.Waiting)
+		for _, m := range g.Members {
+			jobs += m.Held
+		}
+		groups = append(groups, affectedGroup{filter, jobs, members >= len(g.Members)})
+	}
+	slices.SortFunc(groups, func(a, b affectedGroup) int { return cmp.Or(b.jobs-a.jobs, cmp.Compare(a.filter, b.filter)) })
+	return groups, nil
+}
+
+// hasEnded reports whether a group has no members now. That differs from losesAllMembers if a worker has come or gone meanwhile.
+func (s *Service) hasEnded(group affectedGroup) bool {
+	g, _ := s.Store.ShareGroup(group.filter) // An error concerns only the backlog.
+	return g == nil || len(g.Members) == 0
+}
+
+// shareWarnings names the groups for which ends returns true, with their jobs.
+func (s *Service) shareWarnings(ctx context.Context, groups []affectedGroup, ends func(affectedGroup) bool) (warnings []error) {
+	code, namespace := fault.ShareEnds, listing.Namespace(ctx, s.Store.Policy())
+	if s.Store.Reached() < fsm.LevelV070 {
+		code = fault.ShareEndsWithLoss
+	}
+	moreGroups, moreJobs := 0, 0
+	for _, g := range groups {
+		switch filter, isVisible := namespace.Short(g.filter); {
+		case !isVisible || !ends(g):
+		case len(warnings) < maxShareWarnings:
+			warnings = append(warnings, code.New(filter, g.jobs))
+		default:
+			moreGroups, moreJobs = moreGroups+1, moreJobs+g.jobs
+		}
+	}
+	if moreGroups > 0 {
+		warnings = append(warnings, fault.MoreSharesEnd.New(moreGroups, moreJobs))
+	}
+	return warnings
+}
