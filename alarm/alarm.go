@@ -155,7 +155,7 @@ func Evaluate(o *api.Overview, f Inputs) []api.Alarm {
 	}
 	checkTenantQuotas(addAbout, f.Tenants)
 	checkTenantFloods(addAbout, f.Tenants)
-	checkRefusingQueues(add, f.FullQueues)
+	all = append(all, refusingAlarms(f.FullQueues)...)
 	checkShareGroups(addAbout, f.ShareRefused, f.ShareEnded)
 	checkVotersAndVersions(add, o, health)
 	checkZones(add, o)

@@ -5,6 +5,9 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
 
 // outages are the kinds that leave no client served.
@@ -47,6 +50,7 @@ const maxNoticeTime = 5 * time.Minute
 
 // mayCause reports whether two alarms of related kinds can be about the same trouble. They cannot if they name
 // different nodes, connectors or devices, if the cause has less than half as many devices, or if the effect began much earlier.
+// An alarm about a connector or a share group is linked only with one that names it too.
 func mayCause(cause, effect *api.Alarm) bool {
 	switch {
 	case !effect.Since.IsZero() && cause.Since.Sub(effect.Since) > maxNoticeTime:
@@ -57,6 +61,14 @@ func mayCause(cause, effect *api.Alarm) bool {
 		return cause.Node == effect.Node
 	case effect.Kind == "connector_dropping":
 		return cause.About == effect.About
+	case cause.Kind == "connector_waiting" || cause.Kind == "connector_paused":
+		return slices.Contains(namedQueues(effect), fsm.ConnectorClient(cause.About))
+	case cause.Kind == shareStalled:
+		return namesGroup(effect, cause.About)
+	case cause.Kind == shareFailing:
+		return namesGroup(cause, effect.About)
+	case effect.Kind == queuesNearLimit:
+		return namesAny(effect, cause.Devices)
 	case cause.Kind == clientsRefused && len(cause.Devices) == 0 && effect.Kind == devicesOffline:
 		// Only addresses are known. A device that is kept out is refused before it is overdue.
 		return !cause.Since.After(effect.Since)
@@ -66,9 +78,23 @@ func mayCause(cause, effect *api.Alarm) bool {
 		}
 		// The lists of large alarms are samples, which need not overlap.
 		areSamples := cause.Count > len(cause.Devices) && effect.Count > len(effect.Devices)
-		return areSamples || slices.ContainsFunc(cause.Devices, func(d string) bool { return slices.Contains(effect.Devices, d) })
+		return areSamples || namesAny(effect, cause.Devices)
 	}
 	return true
+}
+
+func namedQueues(a *api.Alarm) []string { return slices.Concat(a.Queues, a.Devices) }
+
+func namesAny(a *api.Alarm, clients []string) bool {
+	return slices.ContainsFunc(namedQueues(a), func(name string) bool { return slices.Contains(clients, name) })
+}
+
+// namesGroup reports whether a names a share group, whose name is shortened as in StalledGroup.
+func namesGroup(a *api.Alarm, group string) bool {
+	return slices.ContainsFunc(namedQueues(a), func(filter string) bool {
+		name, _, isGroup := topics.SplitShared(filter)
+		return isGroup && auth.Shorten(name, maxNameBytes) == group
+	})
 }
 
 // findCause returns the index in all of the probable cause of effect, or -1.

@@ -36,6 +36,8 @@ var chinese = map[string]string{
 		"%s 的队列已没有空间，消息发布被拒绝：请修复连接器的目标或启动组内成员，并重试或清除被拒绝的消息。如需争取时间，请扩大存储卷，或提高 queue.total_bytes 或租户的配额。%s",
 	" If the jobs of share group %s are not needed, discard them (mqcluster share purge %s).": "" +
 		"如果不再需要共享订阅组 %s 的任务，可将其丢弃（mqcluster share purge %s）。",
+	" If several of them hold the same messages, discarding those of one frees no room (mqcluster share list).": "" +
+		"如果其中多个队列持有相同的消息，只丢弃一个队列的消息不会释放空间（mqcluster share list）。",
 	"The space for queues was running out earlier. The leader is checking whether that is over.": "" +
 		"队列空间此前即将用尽，主节点正在确认该情况是否已经结束。",
 	"The cluster has set aside %s that missed delayed.max_late (mqcluster delayed list).": "" +
@@ -298,6 +300,13 @@ var chinese = map[string]string{
 	"the quota of tenant %s":                              "租户 %s 的配额",
 	"%s The backlog that grows, now %s, is that of %s.":   "%s正在增长的积压（现为 %s）属于：%s。",
 	"%s The largest backlog, %s, is that of %s.":          "%s最大的积压（%s）属于：%s。",
+	"%s A backlog of %s is shared by %s.":                 "%s一份积压（%s）同时属于 %s。",
+	"%s: %s":                                              "%s：%s",
+	"%s; and %d more":                                     "%s；另有 %d 个",
+	"queues":                                              "个队列",
+	"A message is stored once, so its space returns only when all the queues that hold it have read it or ended. " +
+		"Before you end any, see which are still needed (%s).": "" +
+		"每条消息只存储一份，只有持有它的所有队列都已读取或结束，空间才会释放。结束任何队列之前，请先确认哪些仍然需要（%s）。",
 	"Find the largest queues, and end those that are not needed (mqcluster session list --sort bytes).": "" +
 		"请找出最大的队列，并结束不再需要的会话（mqcluster session list --sort bytes）。",
 	"connector %s":                           "连接器 %s",

@@ -114,7 +114,7 @@ func checkTrouble(add func(level, kind, format string, args ...any), t *problems
 	case t.Reason == problems.QoS2Repeated: // some libraries retransmit without DUP, which loses nothing
 	case t.Reason == problems.SingleCopy: // most clients understand such messages, and none was refused
 	case t.Reason == problems.EMQXOff, t.Reason == problems.EMQXTopic: // the filters are valid, and may be meant as they are
-	case t.Reason == problems.QueueRefusing: // see checkRefusingQueues
+	case t.Reason == problems.QueueRefusing: // see refusingAlarms
 	case t.Reason == problems.TenantFlood: // the tenant's own alarm covers it
 	case t.Kind == problems.KindNode: // the node's own alarm covers it
 	case !t.IsPersistent(), t.Reason == "message_rate", t.Reason == "byte_rate", t.Reason == "busy":

@@ -13,14 +13,16 @@ import (
 
 const queueRefusing = "queue_refusing"
 
-// checkRefusingQueues raises one alarm for the connectors and share groups that are full. It is critical unless they all
+// refusingAlarms returns one alarm for the connectors and share groups that are full. It is critical unless they all
 // belong to tenants, whose queues refuse nobody else.
-func checkRefusingQueues(add addFunc, full fsm.FullQueues) {
+func refusingAlarms(full fsm.FullQueues) []api.Alarm {
 	if len(full) == 0 {
-		return
+		return nil
 	}
 	const maxNamed = 3
 	level, names, purge := api.AlarmWarning, []phrase(nil), phrase{}
+	var queues []string
+	ofOwner := map[string]int{}
 	for _, key := range slices.Sorted(maps.Keys(full)) {
 		name := named(key)
 		tenant, queue := tenancy.SplitClientID(key)
@@ -29,13 +31,23 @@ func checkRefusingQueues(add addFunc, full fsm.FullQueues) {
 		} else if full[key] == "" {
 			level = api.AlarmCritical
 		}
+		if tenant == "" {
+			ofOwner[full[key]]++
+		} else {
+			ofOwner[""]++
+		}
 		if len(names) < maxNamed {
-			names = append(names, name)
+			names, queues = append(names, name), append(queues, queue)
 			if group, _, isGroup := topics.SplitShared(queue); isGroup && purge.en == "" {
 				purge = say(" If the jobs of share group %s are not needed, discard them (mqcluster share purge %s).", named(group), prose.LastArgument(group, "GROUP"))
 			}
 		}
 	}
-	add(level, queueRefusing, "", "Publishes are refused, because there is no more room for the queue of %s: repair the connector's target or start the group's workers, and retry or clear their rejected messages. To gain time, enlarge the volumes, or raise queue.total_bytes or the tenant's quota.%s",
-		someOf(names, len(full)), purge)
+	if purge.en != "" && len(ofOwner) < len(full) {
+		purge = say(" If several of them hold the same messages, discarding those of one frees no room (mqcluster share list).")
+	}
+	a := newAlarm(level, queueRefusing, "", "", say("Publishes are refused, because there is no more room for the queue of %s: repair the connector's target or start the group's workers, and retry or clear their rejected messages. To gain time, enlarge the volumes, or raise queue.total_bytes or the tenant's quota.%s",
+		someOf(names, len(full)), purge))
+	a.Queues = queues
+	return []api.Alarm{a}
 }

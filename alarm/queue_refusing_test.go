@@ -15,7 +15,9 @@ func TestRefusingQueuesAreNamed(t *testing.T) {
 		api.AlarmCritical: {"$share/$acme:g/jobs": "acme", "$connect/db": ""},
 	} {
 		got, text := "", ""
-		checkRefusingQueues(func(level, _, _, format string, args ...any) { got, text = level, say(format, args...).en }, full)
+		for _, a := range refusingAlarms(full) {
+			got, text = a.Level, a.Text
+		}
 		for name := range full {
 			if !strings.Contains(text, name) {
 				t.Errorf("%q does not name %s", text, name)
@@ -31,10 +33,18 @@ func TestRefusingQueuesAreNamed(t *testing.T) {
 }
 
 func TestQueueOfTheParkThatRefusesOneTenantIsCritical(t *testing.T) {
-	got, text := "", ""
-	checkRefusingQueues(func(level, _, _, format string, args ...any) { got, text = level, say(format, args...).en },
-		fsm.FullQueues{"$tenant/acme/$connect/db": "acme"})
+	a := refusingAlarms(fsm.FullQueues{"$tenant/acme/$connect/db": "acme"})[0]
+	got, text := a.Level, a.Text
 	if got != api.AlarmCritical || !strings.Contains(text, "for tenant acme") || strings.Contains(text, "$tenant") {
 		t.Errorf("%s: %s", got, text)
+	}
+}
+
+func TestNoPurgeIsSuggestedBesideAnotherFullQueue(t *testing.T) {
+	for _, other := range []string{"$connect/db", "$share/audit/jobs"} {
+		a := refusingAlarms(fsm.FullQueues{"$share/pool/jobs": "", other: ""})[0]
+		if strings.Contains(a.Text+a.TextZH, "purge") || !strings.Contains(a.Text, "frees no room") {
+			t.Errorf("beside %s: %s", other, a.Text)
+		}
 	}
 }

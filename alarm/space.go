@@ -45,6 +45,8 @@ type SpaceShortage struct {
 	Growth float64 `json:"growth"`
 	// Queue has grown the most if the space is filling up, and is otherwise the largest. It is nil if none was found.
 	Queue *fsm.LargeQueue `json:"queue,omitempty"`
+	// Shared is set if other queues in the space hold most of the messages of Queue too.
+	Shared *SharedBacklog `json:"shared,omitempty"`
 	// Undecided is set while a new leader cannot tell yet whether the recorded alarm has ended.
 	Undecided bool `json:"undecided,omitempty"`
 }
@@ -100,9 +102,11 @@ func (w *SpaceWatch) Poll(store SpaceState, now time.Time) (all []SpaceShortage,
 			var queues []fsm.LargeQueue
 			queues, err = w.queuesIn(s.Space, store)
 			if len(h) > 0 {
-				h[len(h)-1].queues = queues
+				h[len(h)-1].sizes = sizesOf(queues)
 			}
-			s.Queue = h.findCulprit(queues, s.isFullWithin(2*spaceHorizon, s.Growth))
+			if s.Queue = h.findCulprit(queues, s.isFullWithin(2*spaceHorizon, s.Growth)); s.Queue != nil && isShort {
+				s.Shared = findSharedBacklog(s.Queue, s.Space)
+			}
 		}
 		if isShort {
 			all = append(all, s)
@@ -172,7 +176,15 @@ func (w *SpaceWatch) queuesIn(space QueueSpace, store SpaceState) (queues []fsm.
 type spaceSample struct {
 	at         time.Time
 	used, peak uint64
-	queues     []fsm.LargeQueue // nil unless they were measured
+	sizes      map[fsm.QueueID]uint64 // of the largest queues; nil unless they were measured
+}
+
+func sizesOf(queues []fsm.LargeQueue) map[fsm.QueueID]uint64 {
+	sizes := map[fsm.QueueID]uint64{}
+	for _, q := range queues {
+		sizes[q.ID] = q.Held.Size
+	}
+	return sizes
 }
 
 // spaceHistory has the samples of three long periods, the oldest first.
@@ -223,10 +235,8 @@ func (h spaceHistory) findCulprit(queues []fsm.LargeQueue, byGrowth bool) (culpr
 	for i, q := range queues {
 		var grown uint64
 		for _, s := range h.recent(longPeriod) {
-			if j := slices.IndexFunc(s.queues, func(o fsm.LargeQueue) bool { return o.ID == q.ID }); j >= 0 {
-				grown = max(grown, q.Held.Size-min(s.queues[j].Held.Size, q.Held.Size))
-			} else if s.queues != nil {
-				grown = q.Held.Size
+			if len(s.sizes) > 0 {
+				grown = max(grown, q.Held.Size-min(s.sizes[q.ID], q.Held.Size))
 			}
 		}
 		if i == 0 || byGrowth && grown > most {

@@ -313,7 +313,7 @@ func TestCulpritHasGrownFromItsLowestSize(t *testing.T) {
 		return []fsm.LargeQueue{{ID: fsm.QueueID{Group: "pool"}, Held: fsm.SessionSet{Size: pool}}, {ID: fsm.QueueID{Session: "s"}, Held: fsm.SessionSet{Size: session}}}
 	}
 	at := time.Unix(1e9, 0)
-	h := spaceHistory{{at: at, queues: queues(2000, 1)}, {at: at.Add(time.Minute), queues: queues(100, 30)}}
+	h := spaceHistory{{at: at, sizes: sizesOf(queues(2000, 1))}, {at: at.Add(time.Minute), sizes: sizesOf(queues(100, 30))}}
 	if got := h.findCulprit(queues(1200, 63), true); got.ID.Group != "pool" {
 		t.Errorf("got %+v", got)
 	}

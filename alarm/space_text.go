@@ -101,17 +101,41 @@ func (s *SpaceShortage) alarm(policy *auth.Policy) api.Alarm {
 	if s.Queue == nil {
 		return withRemedy(s.Space.alarm(level, text), listQueues())
 	}
+	size := s.Space.amount(s.Queue.Held.Size)
+	if s.Shared != nil {
+		who, remedy := s.Shared.describe(s.Queue, policy)
+		a := withRemedy(s.Space.alarm(level, say("%s A backlog of %s is shared by %s.", text, size, who)), remedy)
+		for _, h := range s.Shared.Named {
+			a.Queues = append(a.Queues, queueNames(h.ID)...)
+		}
+		return a
+	}
 	owner, remedy := describeQueue(s.Queue, policy)
-	if size := s.Space.amount(s.Queue.Held.Size); s.isFullWithin(2*spaceHorizon, s.Growth) {
+	if s.isFullWithin(2*spaceHorizon, s.Growth) {
 		text = say("%s The backlog that grows, now %s, is that of %s.", text, size, owner)
 	} else {
 		text = say("%s The largest backlog, %s, is that of %s.", text, size, owner)
 	}
 	a := withRemedy(s.Space.alarm(level, text), remedy)
+	a.Queues = queueNames(s.Queue.ID)
 	if client := s.Queue.Held.Client; client != "" && s.Queue.ID.Group == "" {
 		a.Count, a.Devices = 1, []string{client}
 	}
 	return a
+}
+
+// queueNames returns the api.Alarm.Queues for a backlog. Refused messages have none: they stay when the reader recovers.
+func queueNames(id fsm.QueueID) []string {
+	switch {
+	case id.Refused:
+	case id.Connector != "":
+		return []string{fsm.ConnectorClient(id.Connector)}
+	case id.Group != "":
+		return []string{"$share/" + id.Group}
+	case id.Session != "":
+		return []string{id.Session}
+	}
+	return nil
 }
 
 func listQueues() phrase {
@@ -162,8 +186,8 @@ func describeSessions(set *fsm.SessionSet, isSample bool, policy *auth.Policy) p
 }
 
 // DescribeSessions returns the English of describeSessions and of remedyForSessions, for mqcluster doctor.
-func DescribeSessions(set *fsm.SessionSet, isSample bool) (who, remedy string) {
-	return describeSessions(set, isSample, nil).en, remedyForSessions(set).en
+func DescribeSessions(set *fsm.SessionSet) (who, remedy string) {
+	return describeSessions(set, false, nil).en, remedyForSessions(set).en
 }
 
 // remedyForSessions gives the command that ends the sessions.

@@ -77,6 +77,9 @@ type Alarm struct {
 	// A silence selects the alarm, so it is not started and does not escalate.
 	Silenced bool `json:"silenced,omitempty"`
 
+	// Queues has the client IDs, and for share groups the filters, of the queues that the text names. It serves to find CausedBy.
+	Queues []string `json:"-"`
+
 	CausedBy string `json:"caused_by,omitempty"` // the kind of the active alarm that is its probable cause
 	// Its place, from 1, in a list of the active alarms in which each cause is followed by its effects.
 	Order int `json:"order,omitempty"`

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"slices"
 	"sort"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/mqcluster/mqcluster/internal/moment"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
@@ -28,8 +30,10 @@ type LargeQueue struct {
 	ID QueueID `json:"id"`
 	// Held has the size, and describes the sessions. For a share group, its Client is a member if all of them are offline.
 	Held SessionSet `json:"held"`
-	// IsSample is set if there were too many backlogs to measure all. Held then counts too few sessions, and its size is an estimate.
+	// IsSample is set if there were too many backlogs to measure all. Sessions are then missing, and the size of many is an estimate.
 	IsSample bool `json:"is_sample,omitempty"`
+
+	backlogs []filterBacklog // for SharedBy
 }
 
 const (
@@ -46,13 +50,18 @@ type queuedFilter struct {
 	*filter
 	total, weight uint64 // total is all that it has ever queued, and so an upper bound of its backlog
 	readers       []waitingSession
+	// These are set once it is measured. The readers are then sorted, the slowest first.
+	size    uint64 // the backlog of the slowest reader
+	keepers int    // how many readers keep that backlog: they wait for more than half of it
+	sample  []sampledMessage
 }
 
 // waitingSession is a session for which a filter has queued the messages after a position.
 type waitingSession struct {
 	sessionUse
-	sess *sess
-	from session.Pos
+	sess   *sess
+	from   session.Pos
+	holder QueueHolder
 }
 
 // LargestQueues returns who holds the queued messages, the largest backlog first. Sizes are in bytes, or else in
@@ -76,19 +85,26 @@ func (s *Store) largestQueues(inMessages bool, exact int) (_ []LargeQueue, err e
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
-	sums := queueSums{visible: v.visible, queues: map[QueueID]SessionSet{}, sessions: map[*sess]*sessionSum{}}
-	for _, f := range filters {
-		size, keepers, err := f.measure(v, it, inMessages)
-		if err != nil {
+	sums, measured := queueSums{queues: map[QueueID]LargeQueue{}, sessions: map[*sess]*sessionSum{}}, map[uint64]*queuedFilter{}
+	for i := range filters {
+		f := &filters[i]
+		if err := f.measure(v, it, inMessages); err != nil {
 			return nil, err
 		}
-		sums.add(f, keepers, size)
+		if f.size > 0 {
+			f.identifyReaders(s, v.visible)
+			sums.add(f)
+			measured[f.id] = f
+		}
+	}
+	if err := sampleMessages(v, it, measured, inMessages); err != nil {
+		return nil, err
 	}
 	return sums.list(s, isSample), nil
 }
 
-// measure returns the backlog of the slowest reader, and the readers that keep it: those that wait for more than half of it.
-func (f *queuedFilter) measure(v *view, it *pebble.Iterator, inMessages bool) (size uint64, keepers []waitingSession, err error) {
+// measure sets f.size and f.keepers.
+func (f *queuedFilter) measure(v *view, it *pebble.Iterator, inMessages bool) (err error) {
 	sizeOf := func(r waitingSession) uint64 {
 		var b Backlog
 		if err = cmp.Or(err, v.measureFilter(it, &b, r.sess, f.filter, r.from)); inMessages {
@@ -97,14 +113,29 @@ func (f *queuedFilter) measure(v *view, it *pebble.Iterator, inMessages bool) (s
 		return b.Bytes
 	}
 	if len(f.readers) == 0 {
-		return 0, nil, nil
+		return nil
 	}
 	slices.SortFunc(f.readers, func(a, b waitingSession) int { return cmp.Compare(a.from, b.from) })
-	if size = sizeOf(f.readers[0]); size == 0 {
-		return 0, nil, err
+	if f.size = sizeOf(f.readers[0]); f.size > 0 {
+		f.keepers = 1 + sort.Search(len(f.readers)-1, func(i int) bool { return sizeOf(f.readers[i+1]) <= f.size/2 })
 	}
-	others := sort.Search(len(f.readers)-1, func(i int) bool { return sizeOf(f.readers[i+1]) <= size/2 })
-	return size, f.readers[:1+others], err
+	return err
+}
+
+// identifyReaders finds the queue to which each reader belongs.
+func (f *queuedFilter) identifyReaders(s *Store, visible *visibleState) {
+	for i, r := range f.readers {
+		h := QueueHolder{ID: QueueID{Tenant: r.tenant}}
+		if c, isQueue := visible.connectorForClient(r.client); c != nil {
+			h.ID.Connector, h.ID.Refused = c.Put.Name, !isQueue
+		} else if g := f.group; g != nil && !IsDeposit(g.text) {
+			h.ID.Group, _, _ = topics.SplitShared(g.text)
+			h.ID.Refused = r.sess.isRefusedQueue()
+		} else if h.ID.Session, h.User = r.client, r.user; r.leftAt != 0 {
+			h.Since, h.AwayFor = moment.ToMillis(s.Wall(r.leftAt)), time.Duration(s.Stamp()-r.leftAt)*time.Millisecond
+		}
+		f.readers[i].holder = h
+	}
 }
 
 // sampleBackloggedFilters returns the filters with a backlog and their readers, or a sample of both if they are many.
@@ -144,7 +175,7 @@ func (f *queuedFilter) findReaders(st *state, limit int) {
 	st.visits.Add(uint64(limit))
 	add := func(s *sess) {
 		if n := f.subs[s]; n != nil && s.hasBacklogOn(n) {
-			f.readers = append(f.readers, waitingSession{useOf(st.visible.tenants, s), s, max(s.cursorPos(), n.since)})
+			f.readers = append(f.readers, waitingSession{sessionUse: useOf(st.visible.tenants, s), sess: s, from: max(s.cursorPos(), n.since)})
 		}
 	}
 	add(f.slowest)
@@ -160,8 +191,7 @@ func (f *queuedFilter) findReaders(st *state, limit int) {
 
 // queueSums adds up the backlogs of filters by owner.
 type queueSums struct {
-	visible  *visibleState
-	queues   map[QueueID]SessionSet // of connectors and share groups
+	queues   map[QueueID]LargeQueue // of connectors and share groups
 	sessions map[*sess]*sessionSum
 }
 
@@ -170,24 +200,25 @@ type queueSums struct {
 type sessionSum struct {
 	sessionUse
 	whole, share uint64
+	backlogs     []filterBacklog
 }
 
-func (q queueSums) add(f queuedFilter, readers []waitingSession, size uint64) {
-	for _, r := range readers {
-		id, member := QueueID{Tenant: r.tenant}, ""
-		if c, isQueue := q.visible.connectorForClient(r.client); c != nil {
-			id.Connector, id.Refused = c.Put.Name, !isQueue
-		} else if g := f.group; g != nil && !IsDeposit(g.text) {
-			id.Group, _, _ = topics.SplitShared(g.text)
-			id.Refused, member = r.sess.isRefusedQueue(), memberOfUnattended(g)
-		} else {
+func (q queueSums) add(f *queuedFilter) {
+	for _, r := range f.readers[:f.keepers] {
+		id, backlog := r.holder.ID, filterBacklog{f, r.from}
+		if id.Connector == "" && id.Group == "" {
 			sum := cmp.Or(q.sessions[r.sess], &sessionSum{sessionUse: r.sessionUse})
-			share := (size + uint64(len(readers)) - 1) / uint64(len(readers))
-			sum.whole, sum.share, sum.size = sum.whole+size, sum.share+share, sum.size+share*f.weight
-			q.sessions[r.sess] = sum
+			share := (f.size + uint64(f.keepers) - 1) / uint64(f.keepers)
+			sum.whole, sum.share, sum.size = sum.whole+f.size, sum.share+share, sum.size+share*f.weight
+			sum.backlogs, q.sessions[r.sess] = append(sum.backlogs, backlog), sum
 			continue
 		}
-		q.queues[id] = SessionSet{Size: q.queues[id].Size + size*f.weight, Client: cmp.Or(q.queues[id].Client, member)}
+		queue := q.queues[id]
+		queue.ID, queue.Held.Size, queue.backlogs = id, queue.Held.Size+f.size*f.weight, append(queue.backlogs, backlog)
+		if id.Group != "" && queue.Held.Client == "" {
+			queue.Held.Client = memberOfUnattended(f.group)
+		}
+		q.queues[id] = queue
 	}
 }
 
@@ -204,24 +235,29 @@ func memberOfUnattended(g *group) string {
 }
 
 func (q queueSums) list(s *Store, isSample bool) (all []LargeQueue) {
-	for id, held := range q.queues {
-		all = append(all, LargeQueue{ID: id, Held: held})
+	for _, queue := range q.queues {
+		all = append(all, queue)
 	}
 	ofTenant, small := map[string]uint64{}, map[QueueID][]sessionUse{}
+	backlogs := map[QueueID][]filterBacklog{}
 	for _, sum := range q.sessions {
 		ofTenant[sum.tenant] += sum.size
 	}
 	for _, sum := range q.sessions {
 		if sum.share*largeSessionDivisor >= ofTenant[sum.tenant] {
 			sum.size = sum.whole
-			all = append(all, LargeQueue{ID: QueueID{Tenant: sum.tenant, Session: sum.client}, Held: s.describeSessions([]sessionUse{sum.sessionUse})})
+			id := QueueID{Tenant: sum.tenant, Session: sum.client}
+			all = append(all, LargeQueue{ID: id, Held: s.describeSessions([]sessionUse{sum.sessionUse}), backlogs: sum.backlogs})
 		} else {
 			id := QueueID{Tenant: sum.tenant, Connected: sum.leftAt == 0}
-			small[id] = append(small[id], sum.sessionUse)
+			small[id], backlogs[id] = append(small[id], sum.sessionUse), append(backlogs[id], sum.backlogs...)
 		}
 	}
 	for id, list := range small {
-		all = append(all, LargeQueue{ID: id, Held: s.describeSessions(list), IsSample: isSample})
+		all = append(all, LargeQueue{ID: id, Held: s.describeSessions(list), backlogs: backlogs[id]})
+	}
+	for i := range all {
+		all[i].IsSample = isSample
 	}
 	slices.SortFunc(all, func(a, b LargeQueue) int {
 		return cmp.Or(cmp.Compare(b.Held.Size, a.Held.Size), cmp.Compare(a.Held.Client, b.Held.Client))

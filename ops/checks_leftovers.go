@@ -25,7 +25,7 @@ type leftoverState interface {
 // adviseOnLeftovers mentions many sessions that seem abandoned, and the largest backlog that seems forgotten.
 func adviseOnLeftovers(store leftoverState) (all []api.Advice) {
 	if set := store.OfflineSessions(abandonedAfter); set.Count >= minAbandonedSessions {
-		who, remedy := alarm.DescribeSessions(&set, false)
+		who, remedy := alarm.DescribeSessions(&set)
 		found := fmt.Sprintf("%s of memory on every node is taken by %s", units.Size(set.Size).Rounded(), who)
 		all = append(all, api.Advice{Check: "sessions", Found: found, Remedy: remedy})
 	}
@@ -35,7 +35,7 @@ func adviseOnLeftovers(store leftoverState) (all []api.Advice) {
 	}
 	for _, q := range queues {
 		if q.Held.Size >= minForgottenBytes && q.Held.AwayFor >= forgottenAfter {
-			who, remedy := alarm.DescribeSessions(&q.Held, q.IsSample)
+			who, remedy := alarm.DescribeBacklog(&q)
 			found := fmt.Sprintf("%s of messages wait for %s", units.Size(q.Held.Size).Rounded(), who)
 			return append(all, api.Advice{Check: "queues", Found: found, Remedy: remedy})
 		}
