@@ -3,11 +3,12 @@ package alarm
 // chineseCauses has the Simplified Chinese of the causes of problems.Explain, and of the usual
 // reasons for which a TLS handshake fails.
 var chineseCauses = map[string]string{ //nolint:gosec // translations, not credentials
-	"a delayed message has an invalid delay or no topic":               "延迟消息的延迟时间无效或缺少主题",
-	"limit of delayed messages reached":                                "延迟消息已达到上限",
-	"a delayed message was overdue by more than delayed.max_late":      "延迟消息的逾期时间超过了 delayed.max_late",
-	"an overdue delayed message was set aside":                         "逾期的延迟消息已被搁置",
-	"the publisher of a delayed message lost access before it was due": "延迟消息到期前，其发布者已失去权限",
+	"a delayed message has an invalid delay or no topic":                  "延迟消息的延迟时间无效或缺少主题",
+	"limit of delayed messages reached":                                   "延迟消息已达到上限",
+	"a delayed message was overdue by more than delayed.max_late":         "延迟消息的逾期时间超过了 delayed.max_late",
+	"an overdue delayed message was set aside":                            "逾期的延迟消息已被搁置",
+	"queued messages deleted, because the client may no longer read them": "客户端已无权读取，排队的消息已被删除",
+	"the publisher of a delayed message lost access before it was due":    "延迟消息到期前，其发布者已失去权限",
 
 	"workers disconnect while they process a message, which is tried again later": "成员在处理消息时断开连接，该消息稍后会重试",
 	"the last member of a share group left, and its backlog was set aside":        "共享订阅组的最后一个成员已离开，其积压已被搁置",

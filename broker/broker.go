@@ -81,6 +81,9 @@ type Deps struct {
 	EMQX func() bool
 	// Migration is notified of clients that log in during a migration from another broker. It may be nil.
 	Migration Migration
+	// FormerRights returns the permissions that a connected client has had since a cluster time, as far as they are known.
+	// It may wait for apply, and may be nil.
+	FormerRights func(c Credentials, user string, since int64) []FormerRights
 	// DescribeUser describes for traces which authentication backend a user is from, or returns "". It may be nil.
 	DescribeUser func(user string) string
 	// History reads recorded messages for subscriptions to $history. With nil they are refused.

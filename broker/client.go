@@ -117,6 +117,7 @@ type client struct {
 	closeDeadline    atomic.Int64 // tick at which the socket is closed by force; 0 if none
 	flow             socketProgress
 	totals           connTotals
+	denied           deniedMessages
 	perms            atomic.Pointer[cachedPermissions]
 	groupPerms       atomic.Pointer[cachedPermissions] // what its groups were checked against; nil without any
 	accessEnded      atomic.Pointer[KickReason]        // why its login is no longer valid; nil while it is

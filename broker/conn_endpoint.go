@@ -27,6 +27,6 @@ func (c *client) addEndpointGrace(rel *logpb.Release) {
 	if b.deps.EndpointInterrupted(b.ctx, worked) {
 		// The device may have returned under another client ID long before this connection timed out.
 		rel.Grace, rel.Applied = b.Config().DrainGrace, c.lastReadIndex.Load()
-		rel.Detail = "the floating address moved or was interrupted"
+		rel.Detail = c.denied.addTotalTo("the floating address moved or was interrupted")
 	}
 }

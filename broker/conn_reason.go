@@ -69,7 +69,7 @@ func (c *client) addDisconnectReason(rel *logpb.Release, end closeInfo) {
 	if c.inProcess != nil {
 		return
 	}
-	rel.Reason, rel.Detail = uint32(end.cause), end.detailText()
+	rel.Reason, rel.Detail = uint32(end.cause), c.denied.addTotalTo(end.detailText())
 	rel.QuietMs = uint64(c.flow.quietTime(c.b.tick.Load()).Milliseconds())
 }
 

@@ -128,14 +128,14 @@ func (c *client) addToReport(counter *atomic.Int32, n int) {
 }
 
 // reportDropCount resets the counter n of dropped messages, and reports them as a problem if there were any.
-func (who *identity) reportDropCount(n *atomic.Int32, reason, line string) {
+func (who *identity) reportDropCount(n *atomic.Int32, reason, line string, detail ...any) {
 	if n.Load() == 0 {
 		return
 	}
 	lost := int(n.Swap(0))
 	// The server log may block, which must not delay the caller.
 	who.b.wg.Go(func() {
-		who.reportProblem(problems.Report{Reason: reason, User: who.user, Count: lost, Line: line, More: []any{"messages", lost}})
+		who.reportProblem(problems.Report{Reason: reason, User: who.user, Count: lost, Line: line, Detail: detail, More: []any{"messages", lost}})
 	})
 }
 
@@ -146,6 +146,7 @@ func (c *client) reportDrops() {
 	c.reportDropCount(&c.droppedOvertaken, problems.OutOfOrder, "dropping QoS 0 messages because later messages from the same publisher were delivered first")
 	c.reportDropCount(&c.droppedLarge, problems.TooLarge, "dropping messages that exceed the client's Maximum Packet Size")
 	c.reportDeniedSubscriptions()
+	c.denied.report(&c.identity)
 	c.reportDropCount(&c.refusedDelayed, refusedDelayLimit, "refusing delayed messages because too many are waiting")
 	c.reportDropCount(&c.repeatedQoS2, problems.QoS2Repeated, "ignoring QoS 2 messages that repeat an unfinished one without the DUP flag")
 	c.reportDropCount(&c.skippedJobs, problems.AckSkipped, "a member of a share group has not acknowledged some messages")

@@ -59,6 +59,9 @@ func (c *client) withhold(m *outMessage) bool {
 	if !o.checks.denies(m) {
 		return false
 	}
+	if m.durable && m.qos > 0 && !m.shared {
+		c.denied.add(c, m.m.Topic, true) // It was permitted when it was queued or first sent.
+	}
 	f, isInflight := o.inflight.get(m.id)
 	if m.qos == 2 && m.dup && isInflight {
 		c.countDrop(dropDenied, m.m, m.pos)

@@ -58,6 +58,7 @@ func (c *client) catchUp() {
 		return
 	}
 	c.enforceGroupRules()
+	defer c.denied.addSkipped(c, read) // after mu is released
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.enqueueChunk(queued, at, limit, read)
@@ -175,6 +176,9 @@ func (c *client) enqueueStored(q *fsm.Queued, read *storeRead) {
 			msg.qos2Logged = msg.qos == 2
 			c.pushMessage(msg)
 			continue
+		}
+		if due && mg.denied && msg.qos > 0 && !c.b.isExpired(q.Message) {
+			read.denied = append(read.denied, q)
 		}
 		if len(resumed) == 0 {
 			c.recordIfExpired(q.Message, q.Pos)

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
@@ -179,6 +180,8 @@ type storeRead struct {
 	ahead        int // bytes from readBudget.reserveAhead
 	reservations []*reservation
 	refs         int
+
+	denied []*fsm.Queued // the QoS 1 and 2 messages that the client may not read, until they are counted
 }
 
 // keep is the read's fsm.Keeper. It reserves memory for m before it copies or shares the payload. It does not wait: if

@@ -2,7 +2,9 @@ package fsm
 
 import (
 	"encoding/binary"
+	"iter"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -99,6 +101,28 @@ func (s *Store) Versions() []*logpb.AclVersion {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.state.objects.aclVersions)
+}
+
+// FormerPolicies undoes, newest first, the ACL versions since a cluster time that may concern user. It yields the time of
+// each and the policy before it, which has the current users, roles of users and rules of tenants.
+func (s *Store) FormerPolicies(user string, since int64) iter.Seq2[int64, *auth.Policy] {
+	return func(yield func(int64, *auth.Policy) bool) {
+		policy, own, anyUser := s.Policy(), auth.UserSubject(user), auth.UserSubject("")
+		for _, v := range slices.Backward(s.Versions()) {
+			if v.Stamp < since {
+				return
+			}
+			after := policy
+			for _, c := range v.Changes {
+				if c.Subject == own || !strings.HasPrefix(c.Subject, anyUser) {
+					policy = policy.WithACL(auth.ACL{Subject: c.Subject, Rules: rulesOf(c.Before)})
+				}
+			}
+			if policy != after && !yield(v.Stamp, policy) {
+				return
+			}
+		}
+	}
 }
 
 // RuleRecords converts ACL rules to their protobuf form in the Raft log.

@@ -8,6 +8,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"iter"
 	"log/slog"
 	"net/netip"
 	"sync"
@@ -39,6 +40,7 @@ type State interface {
 	Bans() *auth.Bans
 	ClientLogin(user, client string) *logpb.User
 	Device(client string) (d fsm.Device, found bool, err error)
+	FormerPolicies(user string, since int64) iter.Seq2[int64, *auth.Policy]
 	IsPasswordExpired(name string, now time.Time) bool
 	Limits() fsm.Limits
 	Members() []*logpb.Member

@@ -33,6 +33,17 @@ func (a *Authenticator) Rights(c broker.Credentials, user string) broker.Rights 
 	return &bearerRights{r, w, ownsClientID}
 }
 
+// FormerRights returns the permissions that a logged-in client had before each change of the ACL rules since a cluster time.
+func (a *Authenticator) FormerRights(c broker.Credentials, user string, since int64) (all []broker.FormerRights) {
+	var w auth.Who
+	a.conns.read(c, func(p *connRecord) { w = p.who() })
+	w.User, w.ClientID = user, c.ClientID
+	for until, policy := range a.store.FormerPolicies(user, since) {
+		all = append(all, broker.FormerRights{Rights: policy.RightsOf(w), Until: until})
+	}
+	return all
+}
+
 // who returns what the permissions of a connection depend on.
 func (p *connRecord) who() auth.Who {
 	w := auth.Who{User: p.user, ClientID: p.client}

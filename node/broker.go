@@ -42,6 +42,7 @@ func (n *Node) openBroker(ctx context.Context) (err error) {
 		OnUnrecorded:   n.history.CountSkipped,
 		DefaultAliases: n.store.DefaultTopicAliases,
 		FullQueues:     n.store,
+		FormerRights:   n.access.FormerRights,
 		Receipts:       n.store.ReceiptFilters,
 		SeparateCopies: n.store.SeparateCopies,
 		EMQX:           func() bool { return n.store.Limits().EMQX },

@@ -60,6 +60,7 @@ const (
 	QueueRefusing  = "queue_refusing"  // a message was refused, because it would join a full connector or share group
 	QueueAged      = "queue_aged"      // queued messages were deleted for their age while queue.max_age was set
 	QueueAbandoned = "queue_abandoned" // the queues were full, and a session that nobody can resume has lost its messages
+	QueueDenied    = "queue_denied"    // queued messages were deleted, because their client may no longer read them
 
 	DelayedLate    = "delayed_late"    // an overdue delayed message was dropped
 	DelayedOverdue = "delayed_overdue" // one was set aside
@@ -291,6 +292,9 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 			"find out why the client is offline or slow, end the tenant's unused sessions, or raise the quota with mqcluster tenant set NAME --queue-bytes SIZE"
 	case QueueAged:
 		return KindQueue, "queued messages dropped because they exceeded queue.max_age or expired", "if subscribers need older messages, raise queue.max_age with mqcluster setting set"
+	case QueueDenied:
+		return KindQueue, "queued messages deleted, because the client may no longer read them",
+			"if that was not intended, correct the rules (see mqcluster acl history) and publish the messages again"
 	case QueueAbandoned:
 		return KindQueue, "no room for the queue of a removed user, messages dropped", "end the session with mqcluster session end"
 	case QueueRefusing:

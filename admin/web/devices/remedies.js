@@ -173,6 +173,7 @@ export const remedies = {
     en: 'publish or cancel it with the command line or the API',
     zh: '请通过命令行或 API 发布或取消它',
   },
+  queue_denied: { pages: ['device'], cause: '客户端已无权读取，排队的消息已被删除', en: 'if that was not intended, correct the ACL rules and publish the messages again', zh: '如非有意，请更正 ACL 规则并重新发布这些消息' },
   delayed_denied: { pages: ['device'], cause: '延迟消息到期前，其发布者已失去权限', zh: '如非有意，请恢复其权限并重新发布该消息' },
   history_unreadable: {
     pages: ['histories', 'nodes'], cause: '找不到 $history 订阅的起点',

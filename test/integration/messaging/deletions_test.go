@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/inprocess"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
@@ -166,6 +167,15 @@ func (s deletionSite) denyQueued() {
 	s.connect(harness.Persistent("reader", 3600))
 }
 
+// denyBeforeQueued denies a whole subscription before its messages are published.
+func (s deletionSite) denyBeforeQueued() {
+	s.LeaveSubscribed("", s.As("sensor"), "reader", "t")
+	s.CLI("acl", "set", "user:sensor", "deny subscribe t")
+	time.Sleep(time.Second) // The messages must be newer than the change.
+	s.publish(2)
+	s.connect(harness.Persistent("reader", 3600))
+}
+
 func (s deletionSite) denyDelayed() {
 	s.connect(harness.Clean("publisher")).Pub("$delayed/5/t", 1, false, "x")
 	s.revoke()
@@ -225,6 +235,9 @@ func TestDeletionsAreCountedAndReported(t *testing.T) {
 		{"broker_retained_updates_total", "", 2, "", "", func(s deletionSite) { s.publish(2) }},
 		{refusals, "qos2_repeated", 1, problems + " publisher", "qos2_repeated", deletionSite.repeatQoS2},
 		{broker, "receive_denied", 2, problems, "subscribe_denied", deletionSite.denyQueued},
+		{broker, "receive_denied", 2, problems, "queue_denied", deletionSite.denyQueued},
+		{broker, "receive_denied", 2, problems, "queue_denied", deletionSite.denyBeforeQueued},
+		{broker, "receive_denied", 1, problems, "queue_denied", func(s deletionSite) { s.denyBegunJob("+") }},
 		{queue, "delayed_denied", 1, problems, "delayed_denied", deletionSite.denyDelayed},
 		{queue, "will", 1, problems, "will", deletionSite.denyWill},
 		{broker, "publish_denied", 1, problems, "publish_denied", func(s deletionSite) { s.publishWithMQTT3("t") }},
@@ -247,6 +260,61 @@ func TestDeletionsAreCountedAndReported(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestOnlyLostAccessIsAProblem has two clients that subscribe to everything and may read a part. One of them loses some of
+// that part while it is offline. Both return on a node that has restarted since.
+func TestOnlyLostAccessIsAProblem(t *testing.T) {
+	inprocess.Test(t, func(t *testing.T) {
+		c := harness.NewCluster(t, harness.Options{Nodes: 3})
+		first, other := c.Nodes[0], c.Nodes[1]
+		for _, user := range []string{"sensor", "steady", "narrowed"} {
+			c.AddUser(user, "pw-"+user)
+		}
+		restrict := func(user, filter string) {
+			first.CLI("acl", "set", "user:"+user, "allow request #", "allow receive "+filter, "deny receive #")
+		}
+		publish := func() {
+			time.Sleep(time.Second) // The messages must be newer than the rules.
+			p := first.As("sensor").Must(t, harness.Clean("publisher"))
+			for _, topic := range []string{"secret", "plant/b", "plant/b", "plant/a"} {
+				p.Pub(topic, 1, false, "x")
+			}
+		}
+		// read connects a client, and disconnects it once it has the expected number of messages.
+		read := func(n *harness.Node, user string, count int) {
+			reader := n.As(user).Must(t, harness.Persistent(user, 3600))
+			reader.Messages(count, harness.Patience)
+			setup.Must(t, reader.Disconnect(0))
+			n.AwaitDisconnected("", user)
+		}
+		restrict("steady", "plant/#")
+		restrict("narrowed", "plant/#")
+		online := first.As("steady").Must(t, harness.Persistent("online", 3600))
+		online.Sub(rawmqtt.Sub("#", 1))
+		first.LeaveSubscribed("", first.As("steady"), "steady", "#")
+		first.LeaveSubscribed("", first.As("narrowed"), "narrowed", "#")
+		publish()
+		restrict("narrowed", "plant/a")
+		c.AddUser("new", "pw-new")
+		first.CLI("acl", "set", "role:new", "allow both new/#")
+		first.CLI("acl", "add", "user:steady", "allow publish steady/#")
+		publish()
+		online.Messages(6, harness.Patience)
+		other.Restart()
+		c.WaitWhole()
+		read(other, "steady", 6)
+		read(other, "narrowed", 2)
+
+		other.AwaitAlarmList("2 messages dropped for 1 device", true)
+		var list problems.List
+		c.Ask(&list, "problems")
+		if got := list.Items; len(got) != 1 || got[0].Reason != problems.QueueDenied || got[0].Client != "narrowed" ||
+			got[0].Count != 2 || !strings.Contains(got[0].Detail, "plant/b") {
+			t.Errorf("got the problems %+v, want only the 2 messages to plant/b that narrowed could read", got)
+		}
+		harness.Says(t, other.CLI("device", "show", "narrowed"), "deleted because the client may not read them: 6")
+	})
 }
 
 // TestRemovalsAreCountedAndAudited covers the commands that delete messages together with what holds them.
