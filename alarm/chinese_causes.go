@@ -12,6 +12,7 @@ var chineseCauses = map[string]string{ //nolint:gosec // translations, not crede
 
 	"workers disconnect while they process a message, which is tried again later": "成员在处理消息时断开连接，该消息稍后会重试",
 	"the last member of a share group left, and its backlog was set aside":        "共享订阅组的最后一个成员已离开，其积压已被搁置",
+	"no new share group, because too many have ended with messages set aside":     "已结束且留有搁置消息的共享订阅组过多，无法创建新组",
 	"a message that no member of a share group may read or receive was set aside": "共享订阅组中没有成员可以读取或接收的消息已被搁置",
 	"messages of a share group discarded after a worker refused them, or lost access during their QoS 2 delivery": "" +
 		"共享订阅组的消息被丢弃：成员拒收了消息，或在 QoS 2 投递过程中失去了权限",

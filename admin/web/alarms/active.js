@@ -53,8 +53,10 @@ export function show(box, page) {
 function sections(list, linked, reload) {
   const all = causesFirst(list.items), silenced = all.filter(a => a.silenced);
   const open = all.filter(a => !a.acknowledged && !a.silenced), acknowledged = all.filter(a => a.acknowledged && !a.silenced);
+  /** @param {Schema<'Alarm'>} a an alarm, whose cause is the nearest one of that kind before it */
+  const causeOf = a => all.slice(0, all.indexOf(a)).findLast(cause => cause.kind === a.caused_by);
   /** @param {Schema<'Alarm'>[]} alarms */
-  const items = alarms => h('ul', { class: 'alarm-list' }, alarms.map(a => item(a, all.find(cause => cause.kind === a.caused_by), a.id === linked, reload)));
+  const items = alarms => h('ul', { class: 'alarm-list' }, alarms.map(a => item(a, causeOf(a), a.id === linked, reload)));
   return [
     linked && !all.some(a => a.id === linked) && notice('notice', tx('Alarm {id} is no longer active. {link}', {
       id: name(linked), link: link(href('alarms/history'), t('Alarm history')),
