@@ -32,6 +32,9 @@ type filterBacklog struct {
 	from   session.Pos
 }
 
+// filterBacklogs is all that a queue waits for.
+type filterBacklogs []filterBacklog
+
 // sampledMessage is a queued message that stands for a part of a filter's backlog.
 type sampledMessage struct {
 	at      session.Pos
@@ -109,8 +112,15 @@ func (m *sampledMessage) readFilters(v *view, measured map[uint64]*queuedFilter)
 // SharedBy returns who holds the messages of q, the longest away first, if ending q would free less than half of them.
 // Otherwise it returns nil. It ignores the queues that do not count, and isEnded selects those that end with q. It does not block.
 func (q *LargeQueue) SharedBy(counts func(QueueID) bool, isEnded func(QueueHolder) bool) []QueueHolder {
+	if q.sharedBy == nil {
+		return nil
+	}
+	return q.sharedBy(counts, isEnded)
+}
+
+func (backlogs filterBacklogs) sharedBy(counts func(QueueID) bool, isEnded func(QueueHolder) bool) []QueueHolder {
 	starts := map[*queuedFilter]session.Pos{}
-	for _, b := range q.backlogs {
+	for _, b := range backlogs {
 		if from, found := starts[b.filter]; !found || b.from < from {
 			starts[b.filter] = b.from
 		}

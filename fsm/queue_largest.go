@@ -33,7 +33,8 @@ type LargeQueue struct {
 	// IsSample is set if there were too many backlogs to measure all. Sessions are then missing, and the size of many is an estimate.
 	IsSample bool `json:"is_sample,omitempty"`
 
-	backlogs []filterBacklog // for SharedBy
+	// sharedBy is a function, because a field with the backlogs would make other packages compile the state's generic types.
+	sharedBy func(counts func(QueueID) bool, isEnded func(QueueHolder) bool) []QueueHolder
 }
 
 const (
@@ -85,7 +86,8 @@ func (s *Store) largestQueues(inMessages bool, exact int) (_ []LargeQueue, err e
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
-	sums, measured := queueSums{queues: map[QueueID]LargeQueue{}, sessions: map[*sess]*sessionSum{}}, map[uint64]*queuedFilter{}
+	sums := queueSums{queues: map[QueueID]LargeQueue{}, sessions: map[*sess]*sessionSum{}, backlogs: map[QueueID]filterBacklogs{}}
+	measured := map[uint64]*queuedFilter{}
 	for i := range filters {
 		f := &filters[i]
 		if err := f.measure(v, it, inMessages); err != nil {
@@ -193,6 +195,7 @@ func (f *queuedFilter) findReaders(st *state, limit int) {
 type queueSums struct {
 	queues   map[QueueID]LargeQueue // of connectors and share groups
 	sessions map[*sess]*sessionSum
+	backlogs map[QueueID]filterBacklogs
 }
 
 // sessionSum is the backlog of a session. In its size and in share, messages that several sessions wait for are divided
@@ -200,7 +203,7 @@ type queueSums struct {
 type sessionSum struct {
 	sessionUse
 	whole, share uint64
-	backlogs     []filterBacklog
+	backlogs     filterBacklogs
 }
 
 func (q queueSums) add(f *queuedFilter) {
@@ -214,7 +217,7 @@ func (q queueSums) add(f *queuedFilter) {
 			continue
 		}
 		queue := q.queues[id]
-		queue.ID, queue.Held.Size, queue.backlogs = id, queue.Held.Size+f.size*f.weight, append(queue.backlogs, backlog)
+		queue.ID, queue.Held.Size, q.backlogs[id] = id, queue.Held.Size+f.size*f.weight, append(q.backlogs[id], backlog)
 		if id.Group != "" && queue.Held.Client == "" {
 			queue.Held.Client = memberOfUnattended(f.group)
 		}
@@ -239,7 +242,6 @@ func (q queueSums) list(s *Store, isSample bool) (all []LargeQueue) {
 		all = append(all, queue)
 	}
 	ofTenant, small := map[string]uint64{}, map[QueueID][]sessionUse{}
-	backlogs := map[QueueID][]filterBacklog{}
 	for _, sum := range q.sessions {
 		ofTenant[sum.tenant] += sum.size
 	}
@@ -247,17 +249,18 @@ func (q queueSums) list(s *Store, isSample bool) (all []LargeQueue) {
 		if sum.share*largeSessionDivisor >= ofTenant[sum.tenant] {
 			sum.size = sum.whole
 			id := QueueID{Tenant: sum.tenant, Session: sum.client}
-			all = append(all, LargeQueue{ID: id, Held: s.describeSessions([]sessionUse{sum.sessionUse}), backlogs: sum.backlogs})
+			all = append(all, LargeQueue{ID: id, Held: s.describeSessions([]sessionUse{sum.sessionUse})})
+			q.backlogs[id] = sum.backlogs
 		} else {
 			id := QueueID{Tenant: sum.tenant, Connected: sum.leftAt == 0}
-			small[id], backlogs[id] = append(small[id], sum.sessionUse), append(backlogs[id], sum.backlogs...)
+			small[id], q.backlogs[id] = append(small[id], sum.sessionUse), append(q.backlogs[id], sum.backlogs...)
 		}
 	}
 	for id, list := range small {
-		all = append(all, LargeQueue{ID: id, Held: s.describeSessions(list), backlogs: backlogs[id]})
+		all = append(all, LargeQueue{ID: id, Held: s.describeSessions(list)})
 	}
 	for i := range all {
-		all[i].IsSample = isSample
+		all[i].IsSample, all[i].sharedBy = isSample, q.backlogs[all[i].ID].sharedBy
 	}
 	slices.SortFunc(all, func(a, b LargeQueue) int {
 		return cmp.Or(cmp.Compare(b.Held.Size, a.Held.Size), cmp.Compare(a.Held.Client, b.Held.Client))

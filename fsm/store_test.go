@@ -436,7 +436,7 @@ func TestOutboundSurvivesAClaim(t *testing.T) {
 	mark(base+1, 2, 2, nil)
 	mark(base+2, 3, 1, nil)
 	mark(base+2, 3, 3, nil)
-	mark(uint64(session.Pos(5).OfRetained()), 4, 1, &logpb.Message{Topic: "retained"})
+	mark(uint64(session.Pos(5).OfRetained()), 4, 1, &logpb.Message{Topic: "retained", Payload: []byte("value"), Qos: 2})
 	r.down("a")
 	r.up("a")
 	res, e2 := r.connect("a", &logpb.Claim{Client: "c", Expiry: session.Never})

@@ -138,7 +138,7 @@ func TestWaiting(t *testing.T) {
 // queuesCounted checks Waiting by the messages of the queues themselves.
 func queuesCounted(t testing.TB, s *Store, clients ...string) {
 	t.Helper()
-	v := s.View()
+	v := s.ListingView()
 	defer v.Close()
 	for _, c := range clients {
 		want, size := 0, int64(0)

@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/inprocess"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
@@ -307,9 +306,14 @@ func TestOnlyLostAccessIsAProblem(t *testing.T) {
 		read(other, "narrowed", 2)
 
 		other.AwaitAlarmList("2 messages dropped for 1 device", true)
-		var list problems.List
+		var list struct {
+			Items []struct {
+				Reason, Client, Detail string
+				Count                  int
+			}
+		}
 		c.Ask(&list, "problems")
-		if got := list.Items; len(got) != 1 || got[0].Reason != problems.QueueDenied || got[0].Client != "narrowed" ||
+		if got := list.Items; len(got) != 1 || got[0].Reason != "queue_denied" || got[0].Client != "narrowed" ||
 			got[0].Count != 2 || !strings.Contains(got[0].Detail, "plant/b") {
 			t.Errorf("got the problems %+v, want only the 2 messages to plant/b that narrowed could read", got)
 		}
