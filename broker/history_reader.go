@@ -1,10 +1,10 @@
 package broker
 
 import (
-	"cmp"
 	"sync"
 	"time"
 
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/mqtt/playback"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
@@ -323,11 +323,11 @@ func (p *historyReplay) enqueueNext(w replayWriter, window int) bool {
 		if r.read.remove(r.Message); m.m != nil {
 			return true
 		}
-		if gap := r.Gap || lost; gap && p.ready.len() > 0 {
+		if gap := fsm.NamedGap(r.Gap, r.GapReason).Join(fsm.PassedGap{Found: lost}); p.ready.len() > 0 {
 			next := p.ready.at(0)
-			next.Gap, next.GapReason = true, cmp.Or(next.GapReason, r.GapReason)
-		} else if gap {
-			p.head.Gap, p.head.GapReason = true, cmp.Or(p.head.GapReason, r.GapReason)
+			next.Gap, next.GapReason = gap.Join(fsm.NamedGap(next.Gap, next.GapReason)).Named()
+		} else {
+			p.head.Gap, p.head.GapReason = gap.Join(fsm.NamedGap(p.head.Gap, p.head.GapReason)).Named()
 		}
 		p.scheduleProgress()
 	}

@@ -295,7 +295,7 @@ func (n *testNode) readAll(q fsm.StreamQuery) (records []fsm.StreamRecord, gaps 
 	if err != nil {
 		n.w.t.Fatalf("read on node %s: %v", n.name, err)
 	}
-	if gap {
+	if gap.Found {
 		gaps++
 	}
 	return records, gaps

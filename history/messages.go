@@ -90,9 +90,10 @@ func (m *MessageReader) Read(q playback.Query) (playback.Page, error) {
 	if err != nil || q.From.After >= s.end {
 		return out, err
 	}
+	gap := fsm.NamedGap(q.From.Gap, q.From.GapReason)
 	if after := q.From.After; after != 0 {
 		// Locate returns no cursor from before the histories, so the cursor's history was removed.
-		out.Next.Gap = out.Next.Gap || after < s.created
+		gap = gap.Join(fsm.PassedGap{Found: after < s.created})
 		s.query.After = fsm.EndOf(after)
 	}
 	end := s.end
@@ -110,7 +111,7 @@ func (m *MessageReader) Read(q playback.Query) (playback.Page, error) {
 	}
 	// Check this after the read, to which a history that was removed since selectHistories looked empty.
 	if removal := m.store.Catalogue().LastRemoval(q.Filters); removal > max(q.From.Removal, q.From.After) {
-		out.Next.Gap, out.Next.Removal = true, removal
+		gap, out.Next.Removal = gap.Join(fsm.PassedGap{Found: true}), removal
 	}
 	out.Records = make([]playback.Record, 0, len(page.Records))
 	for _, r := range page.Records {
@@ -118,26 +119,19 @@ func (m *MessageReader) Read(q playback.Query) (playback.Page, error) {
 		if err != nil {
 			return playback.Page{}, err
 		}
+		isGap, reason := gap.Join(gapBefore(&r)).Named()
 		out.Records = append(out.Records, playback.Record{
-			Offset: playback.Offset{Millis: r.Time, Pos: r.Offset.Pos}, Gap: out.Next.Gap || r.Gap, Message: &decoded.Message, User: decoded.User,
-			GapReason: reasonName(r.GapReason, out.Next.GapReason), Skip: out.Next.Skip, Removal: out.Next.Removal,
+			Offset: playback.Offset{Millis: r.Time, Pos: r.Offset.Pos}, Message: &decoded.Message, User: decoded.User,
+			Gap: isGap, GapReason: reason, Skip: out.Next.Skip, Removal: out.Next.Removal,
 		})
-		out.Next.Gap, out.Next.GapReason, out.Next.Earliest = false, "", false
+		gap, out.Next.Earliest = fsm.PassedGap{}, false
 	}
-	out.Next.After, out.Next.Gap = max(out.Next.After, page.Next.Pos), out.Next.Gap || page.Gap
-	out.Next.GapReason = reasonName(page.GapReason, out.Next.GapReason)
+	out.Next.After = max(out.Next.After, page.Next.Pos)
+	out.Next.Gap, out.Next.GapReason = gap.Join(gapAfter(&page)).Named()
 	if out.Done, out.Waiting = page.Done && end == s.end, page.Waiting; page.Done {
 		out.Next.After, out.Next.Earliest = end, false
 	}
 	return out, nil
-}
-
-// reasonName returns the name of why, or else that of an earlier gap.
-func reasonName(why fsm.GapReason, earlier string) string {
-	if why == 0 {
-		return earlier
-	}
-	return why.String()
 }
 
 // Locate returns the cursor at which a history replay starts. It may wait briefly for a missing segment.
@@ -147,7 +141,9 @@ func (m *MessageReader) Locate(ctx context.Context, filters []string, from playb
 		return playback.Cursor{}, err
 	}
 	at, err := m.locateByKind(ctx, s, from)
-	at.Removal, at.Gap = s.removal, at.Gap || from.Kind == playback.After && s.removal > from.Offset.Pos
+	wasRemoved := fsm.PassedGap{Found: from.Kind == playback.After && s.removal > from.Offset.Pos}
+	at.Removal = s.removal
+	at.Gap, at.GapReason = fsm.NamedGap(at.Gap, at.GapReason).Join(wasRemoved).Named()
 	return at, err
 }
 
@@ -175,7 +171,7 @@ func (m *MessageReader) locateTime(ctx context.Context, s historySet, millis int
 		at.After = r.Offset.Pos - 1
 		return false
 	})
-	if at.Gap, at.GapReason = gap.found, gap.reason; err != nil || at.After == s.end {
+	if at.Gap, at.GapReason = gap.Named(); err != nil || at.After == s.end {
 		return at, err
 	}
 	// After a wrong clock, older messages can follow. Otherwise the catalogue rules out all segments but one per stream.
@@ -184,7 +180,7 @@ func (m *MessageReader) locateTime(ctx context.Context, s historySet, millis int
 		at.Skip = playback.Skip{Before: q.Until, Through: r.Offset.Pos}
 		return false
 	})
-	if gap.found {
+	if gap.Found {
 		at.Skip = playback.Skip{Before: q.Until, Through: s.end}
 	}
 	return at, err
@@ -229,18 +225,8 @@ func (m *MessageReader) locateOffset(ctx context.Context, s historySet, offset p
 	return playback.Cursor{After: byTime.After, Gap: true}, err
 }
 
-// passedGap says whether a search has passed a gap, and names the reason if it is known.
-type passedGap struct {
-	found  bool
-	reason string
-}
-
-func (g *passedGap) add(found bool, why fsm.GapReason) {
-	g.found, g.reason = g.found || found, reasonName(why, g.reason)
-}
-
 // search calls yield for the records of a query until it returns false, and reports whether it passed a gap.
-func (m *MessageReader) search(ctx context.Context, q fsm.StreamQuery, yield func(*fsm.StreamRecord) bool) (gap passedGap, err error) {
+func (m *MessageReader) search(ctx context.Context, q fsm.StreamQuery, yield func(*fsm.StreamRecord) bool) (gap fsm.PassedGap, err error) {
 	for waited := time.Duration(0); waited < segmentWaitTimeout; {
 		select {
 		case m.searchSlot <- struct{}{}:
@@ -253,11 +239,11 @@ func (m *MessageReader) search(ctx context.Context, q fsm.StreamQuery, yield fun
 			return gap, err
 		}
 		for i := range page.Records {
-			if gap.add(page.Records[i].Gap, page.Records[i].GapReason); !yield(&page.Records[i]) {
+			if gap = gap.Join(gapBefore(&page.Records[i])); !yield(&page.Records[i]) {
 				return gap, nil
 			}
 		}
-		if gap.add(page.Gap, page.GapReason); page.Done {
+		if gap = gap.Join(gapAfter(&page)); page.Done {
 			return gap, nil
 		}
 		if q = q.Continue(page); page.Waiting {

@@ -130,9 +130,11 @@ func (r *pageReader) merge(inputs []*mergeInput) (fsm.StreamPage, error) {
 			page.Waiting = true
 			return page, nil
 		case stepGap:
-			page.Gap, page.GapReason = true, cmp.Or(c.step.gap, page.GapReason)
+			gap := gapAfter(&page).Join(fsm.PassedGap{Found: true, Reason: c.step.gap})
+			page.Gap, page.GapReason = true, gap.Reason
 		case stepRecord:
-			record := fsm.StreamRecord{Record: c.step.Record, Stream: c.stream, Gap: page.Gap || c.step.gap != 0, GapReason: cmp.Or(c.step.gap, page.GapReason)}
+			gap := gapAfter(&page).Join(fsm.PassedGap{Found: c.step.gap != 0, Reason: c.step.gap})
+			record := fsm.StreamRecord{Record: c.step.Record, Stream: c.stream, Gap: gap.Found, GapReason: gap.Reason}
 			record.Body = bytes.Clone(record.Body)
 			page.Records, page.Gap, page.GapReason = append(page.Records, record), false, 0
 			size += len(record.Topic) + len(record.Body)
@@ -157,6 +159,14 @@ func (r *pageReader) merge(inputs []*mergeInput) (fsm.StreamPage, error) {
 	return page, nil
 }
 
+func gapAfter(p *fsm.StreamPage) fsm.PassedGap {
+	return fsm.PassedGap{Found: p.Gap, Reason: p.GapReason}
+}
+
+func gapBefore(r *fsm.StreamRecord) fsm.PassedGap {
+	return fsm.PassedGap{Found: r.Gap, Reason: r.GapReason}
+}
+
 func minOffset(a, b fsm.Offset) fsm.Offset {
 	if a.Compare(b) < 0 {
 		return a
@@ -172,9 +182,9 @@ func maxOffset(a, b fsm.Offset) fsm.Offset {
 }
 
 // Scan calls yield for the records of a query until there are no more, it has yielded q.Limit of them
-// (0: no limit), or yield returns false. It returns where to continue, and whether records are missing
+// (0: no limit), or yield returns false. It returns where to continue, and the gap
 // after the last one. If a segment cannot be fetched in time, it fails with fault.Unavailable.
-func (s *Service) Scan(ctx context.Context, q fsm.StreamQuery, yield func(fsm.StreamRecord) bool) (next fsm.Offset, gap bool, err error) {
+func (s *Service) Scan(ctx context.Context, q fsm.StreamQuery, yield func(fsm.StreamRecord) bool) (next fsm.Offset, gap fsm.PassedGap, err error) {
 	if next = q.After; q.Backward {
 		next = q.Before
 	}
@@ -188,15 +198,16 @@ func (s *Service) Scan(ctx context.Context, q fsm.StreamQuery, yield func(fsm.St
 			return next, gap, err
 		}
 		for _, record := range page.Records {
-			record.Gap, gap = record.Gap || gap, false
+			gap = gap.Join(gapBefore(&record))
+			record.Gap, record.GapReason, gap = gap.Found, gap.Reason, fsm.PassedGap{}
 			if left--; !yield(record) || left == 0 {
-				return record.Offset, false, nil
+				return record.Offset, gap, nil
 			}
 		}
 		if page.Next != next {
 			deadline = time.Now().Add(segmentWaitTimeout)
 		}
-		if next, gap, q = page.Next, gap || page.Gap, q.Continue(page); page.Done {
+		if next, gap, q = page.Next, gap.Join(gapAfter(&page)), q.Continue(page); page.Done {
 			return next, gap, nil
 		}
 		if page.Waiting && !awaitChange(ctx, changed, deadline) && ctx.Err() == nil {

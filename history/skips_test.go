@@ -46,6 +46,26 @@ func TestSkippedMessagesAreAGap(t *testing.T) {
 	r.want("a6", r.locate("earliest", "a/#"), "a/#")
 }
 
+// The reason of a skip says that only QoS 0 messages are missing.
+func TestSkipDoesNotHideATrim(t *testing.T) {
+	r := newRecorder(t)
+	r.record("a")
+	r.publish("a1")
+	follower := r.want("a1", r.locate("earliest", "a/#"), "a/#")
+	r.publish("a2")
+	r.trimThrough("a2")
+	r.skip("a3 a4")
+	page, err := r.Read(playback.Query{Filters: []string{"a/#"}, From: follower})
+	if err != nil || len(page.Records) != 2 {
+		t.Fatalf("got %+v, %v", page.Records, err)
+	}
+	for i, want := range []string{"", "storage_full"} {
+		if got := page.Records[i]; !got.Gap || got.GapReason != want {
+			t.Errorf("record %d has the gap %t with the reason %q, want %q", i, got.Gap, got.GapReason, want)
+		}
+	}
+}
+
 func TestHistoryThatHasOnlySkippedIsAGap(t *testing.T) {
 	r := newRecorder(t)
 	r.record("a")

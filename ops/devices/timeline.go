@@ -39,7 +39,7 @@ func (s *Service) DeviceTimeline(ctx context.Context, q api.TimelineQuery) (api.
 		return api.Timeline{}, err
 	}
 	out := p.timeline()
-	out.Gap = out.Gap || gap
+	out.Gap = out.Gap || gap.Found
 	return out, nil
 }
 

@@ -53,9 +53,12 @@ func (r *Run) InspectHistory(n *Node) {
 			Offset, Topic string
 			Payload       []byte
 			Gap           bool
+			GapReason     string `json:"gap_reason"`
 		}
 		r.Decode(line, &m)
-		asked.Stored(r.offset(m.Offset), m.Gap, m.Topic, m.Payload)
+		// These reasons mean that only QoS 0 messages are missing, so every acknowledged one must be there.
+		isLoss := m.Gap && m.GapReason != "not_committed" && m.GapReason != "storage_full"
+		asked.Stored(r.offset(m.Offset), isLoss, m.Topic, m.Payload)
 	}
 	asked.StoredAll(false)
 }

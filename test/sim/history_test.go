@@ -212,7 +212,7 @@ func (p *process) readHistory(ctx context.Context) error {
 	if err = errors.Join(err, broken); err != nil {
 		return fmt.Errorf("read the history on %s: %w", p.name, err)
 	}
-	asked.StoredAll(gap)
+	asked.StoredAll(gap.Found)
 	return nil
 }
 
