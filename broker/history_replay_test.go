@@ -94,7 +94,7 @@ func (h *testHistory) Read(q playback.Query) (playback.Page, error) {
 			return page, nil
 		}
 		if page.Next.After = r.Pos; topics.Match(q.Filters[0], r.Message.Topic) {
-			r.Gap, page.Next.Gap = page.Next.Gap, false
+			r.Gap, page.Next.Gap = page.Next.Gap || r.GapReason != "", false
 			page.Records, q.Bytes = append(page.Records, r), q.Bytes-r.Message.Size()
 		}
 	}
