@@ -113,10 +113,8 @@ func (c *Cluster) ProposeResult(ctx context.Context, item *logpb.Item) (fsm.Resu
 	switch {
 	case errors.Is(err, fsm.ErrRefused):
 		return r, fault.As(fault.Conflict, err)
-	case errors.Is(err, fsm.ErrNotProposed), errors.Is(err, fsm.ErrUnknown):
-		return r, fault.As(fault.Unavailable, err)
 	case errors.Is(err, context.DeadlineExceeded): // The command may be in the Raft log, and commit later.
-		return r, fault.As(fault.Unavailable, fsm.ErrUnknown)
+		return r, fsm.ErrUnknown
 	}
 	return r, err
 }

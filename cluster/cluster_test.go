@@ -120,6 +120,18 @@ func TestProposeNamesTheKind(t *testing.T) {
 	}
 }
 
+// A caller must be able to tell a command that may still be applied from one that had no effect.
+func TestProposeKeepsTheOutcome(t *testing.T) {
+	for cause, want := range map[error]error{
+		fsm.ErrUnknown: fsm.ErrUnknown, context.DeadlineExceeded: fsm.ErrUnknown, fsm.ErrNotProposed: fsm.ErrNotProposed,
+	} {
+		cluster := New("n1", &fakeLog{err: cause}, &fakeState{reached: fsm.Level}, nil)
+		if err := cluster.Propose(t.Context(), &logpb.Item{Kind: &logpb.Item_Progress{}}); !errors.Is(err, want) || fault.KindOf(err) != fault.Unavailable {
+			t.Errorf("%v became %v of kind %q", cause, err, fault.KindOf(err))
+		}
+	}
+}
+
 // What some member does not know is refused before it is in the log.
 func TestAllows(t *testing.T) {
 	ban, removal := &logpb.Item{Kind: &logpb.Item_BanPut{}}, &logpb.Item{Kind: &logpb.Item_MemberRemove{}}

@@ -53,7 +53,7 @@ func (s *Service) CountSkipped(topic string, why fsm.GapReason) {
 // while the cluster is below its feature level. If its outcome was unknown, its messages may be counted twice.
 func (s *Service) reportSkips(ctx context.Context) (again bool) {
 	for _, skip := range s.skips.takeAll() {
-		if err := s.cluster.Propose(ctx, fsm.SkipItem(&skip)); err != nil && !errors.Is(err, fsm.ErrRefused) {
+		if r, err := s.cluster.ProposeResult(ctx, fsm.SkipItem(&skip)); err != nil && !errors.Is(r.Err, fsm.ErrRefused) {
 			s.skips.add(skip)
 		}
 	}
