@@ -34,6 +34,12 @@ func (p *plan) withDegradation() {
 	if isOnly {
 		p.steps = nil
 	}
+	if p.budget != nil {
+		// A full queue cannot answer an older client, which resends until there is room. That wait is not the slow node's fault.
+		for i := range p.load.publishers {
+			p.load.publishers[i].Version = 5
+		}
+	}
 	p.degradation = fault.Name
 	text := fmt.Sprintf("%s, %s, on the leader: %v", fault.Name, severity, onLeader)
 	p.steps = slices.Insert(p.steps, 0, step{after: 100 * time.Millisecond, text: text, do: func(c *cluster) {
