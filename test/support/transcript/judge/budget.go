@@ -58,6 +58,11 @@ func (c *check) excuseTrimmed(s *session, m *message) bool {
 	return true
 }
 
+// repeatsTrimmed reports whether e may be the publisher's repetition of a message that a trim has dropped from the session's queue.
+func (c *check) repeatsTrimmed(s *session, m *message, e transcript.Event) bool {
+	return len(m.sent) > 1 && m.sent[1].At <= e.At && c.trimOf[clientMessage{s.client, m.id}] != nil
+}
+
 // judgeRefusals judges that only a full queue causes a refusal, and that none is full at the end, when all are drained.
 func (c *check) judgeRefusals() {
 	if !c.options.OnlyQueuesRefuse {

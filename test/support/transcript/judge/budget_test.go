@@ -29,7 +29,14 @@ func TestCheckTrims(t *testing.T) {
 	const total = "total_bytes"
 	lost := []string{RuleSubscribe}
 	lacksTwo := func() *script { return begun(1).jobs(3, 1).got("s", 1, 3, 1, false) }
+	resent := func() *script {
+		return begun(1).sent("p", 1, 1, 1, false).sent("p", 1, 2, 1, false).got("s", 1, 2, 1, false).lost("p", 1, 0).
+			up("p", 2, transcript.Never, true).sent("p", 2, 1, 1, true).acked("p", 2, 1).got("s", 1, 1, 1, false)
+	}
 	rule(t, []ruling{
+		{"and sent again by its publisher", resent().trimmed("s", total, 1, 1, 1, 2), nil, Options{}},
+		{"sent again, but not trimmed", resent(), []string{RuleOrder}, Options{}},
+		{"late, but not sent again", begun(1).jobs(2, 1).got("s", 1, 2, 1, false).got("s", 1, 1, 1, false).trimmed("s", total, 1, 1, 1, 2), []string{RuleOrder}, Options{}},
 		{"covered and counted", lacksTwo().trimmed("s", total, 2, 2, 1, 2, 3), nil, Options{MinLostToTrims: 2}},
 		{"by two trims", lacksTwo().trimmed("s", total, 1, 1, 1, 2).trimmed("s", total, 2, 1, 2, 3), nil, Options{}},
 		{"beyond its position", lacksTwo().trimmed("s", total, 1, 2, 1, 2, 3), lost, Options{}},

@@ -64,7 +64,7 @@ func (c *check) judgeDeliveries(s *session) {
 		}
 		d.last = e
 		if !e.Retain && !s.shares && !m.will && !m.isDelayed() {
-			c.judgeOrder(flows, m, e, again || s.joinedBetween(m, e), c.copies(s, m))
+			c.judgeOrder(flows, m, e, again || s.joinedBetween(m, e) || c.repeatsTrimmed(s, m, e), c.copies(s, m))
 		}
 	}
 }
