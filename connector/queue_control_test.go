@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
@@ -18,6 +19,7 @@ import (
 	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/mqtt/client"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
@@ -39,6 +41,10 @@ func newDesk(t *testing.T, file string) *desk {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = store.Close() })
+	// The limits apply only once the store has counted its messages, which it does in the background.
+	if !poll.Until(time.Minute, time.Millisecond, func() bool { _, _, ok := store.Stored(); return ok }) {
+		t.Fatal("the store has not counted its messages")
+	}
 	d := &desk{Manager: &Manager{Deps: Deps{Store: store}}, store: store, t: t}
 	d.specCache.Store(new(map[string]cachedSpec))
 	d.entry(&logpb.Entry{Command: &logpb.Entry_NodeUp{NodeUp: &logpb.NodeUp{Node: "a", Level: fsm.Level}}})
