@@ -21,6 +21,7 @@ func TestAbandonedLoginLeavesTheDeviceOnline(t *testing.T) {
 			p.write(p.frame("reading", "1", codec.PublishOptions{}))
 			p.conn.Close()
 		}},
+		// The close arrives just within crossingTime.
 		"its close crosses CONNACK": {afterConnack: func(_ *node, p *peer) { time.Sleep(900 * time.Millisecond); p.conn.Close() }},
 		"its node drains":           {abandon: func(n *node, _ *peer) { n.broker.draining.Store(true) }},
 		"its node loses its lease": {abandon: func(n *node, _ *peer) {

@@ -118,7 +118,7 @@ func testWaitingRetainedCopyHoldsNoMemory(t *testing.T) {
 	connect(t, n, 5, "p").publish("r/image", image, 2, true)
 	s := connect(t, n, 5, "s", persistent).subscribe(sub("r/+", 2), sub("r/#", 2))
 	first := s.expect(packets.Publish)
-	time.Sleep(2 * grantTimeout)
+	time.Sleep(2 * grantTimeout) // Memory that was granted but not used has been returned by then.
 	if synctest.Wait(); n.broker.reads.reservedBytes() > 0 {
 		t.Error("a client that does not acknowledge holds memory for which others could wait")
 	}
