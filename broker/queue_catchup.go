@@ -70,7 +70,7 @@ func (b *Broker) readQueue(id string, after session.Pos, limit int, read *storeR
 	v := b.deps.Log.View()
 	v.SetKeeper(read.keep)
 	at := v.Pos()
-	queued, err := v.Queue(nil, id, after, limit)
+	queued, err := v.Deliveries(id, after, limit)
 	return queued, at, errors.Join(err, v.Close())
 }
 
@@ -130,6 +130,10 @@ func (o *outgoing) unblockRetained(pos session.Pos) {
 func (c *client) enqueueStored(q *fsm.Queued, read *storeRead) {
 	o := &c.out
 	o.readPos = max(o.readPos, q.Pos)
+	if len(q.Subscriptions) == 0 {
+		resendTrimmed(c, q, read)
+		return
+	}
 	isJob := false
 	if f := q.Subscriptions[0].Filter; isSharedFilter(f) && !fsm.IsDeposit(f) {
 		c.markMember(q.Pos, true)

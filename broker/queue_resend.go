@@ -2,8 +2,10 @@ package broker
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
 // resendList has messages that an earlier connection sent, and the function that queues them under client.mu.
@@ -26,6 +28,26 @@ func resendQoS2(c *client, m outMessage) {
 	}
 	list := &s.deliveries[0].resends
 	list.messages = append(list.messages, m)
+}
+
+// resendTrimmed queues the copies of q that an earlier connection sent. A trim has dropped q since this connection claimed
+// the session. The caller holds mu.
+func resendTrimmed(c *client, q *fsm.Queued, read *storeRead) {
+	isSent := func(out session.Out) bool { return out.State == session.OutSent }
+	for _, out := range c.out.resumed[q.Pos] {
+		if isSent(out) {
+			c.pushMessage(trimmedMessage(out, q.Message, read))
+		}
+	}
+	if states, ok := c.out.resumed[q.Pos]; ok {
+		c.out.resumed[q.Pos] = slices.DeleteFunc(states, isSent)
+	}
+}
+
+// trimmedMessage returns the retransmission of m, which a trim has dropped while it was in flight with the state out.
+func trimmedMessage(out session.Out, m *session.Message, read *storeRead) outMessage {
+	mg := subsOfCopy(out.Copy)
+	return outMessage{m: m, read: read, pos: out.Pos, copyID: out.Copy, ids: mg.subIDs(), id: out.PacketID, qos: 2, dup: true, qos2Logged: true}
 }
 
 // runResends queues the messages of resendQoS2, each when there is memory for it. It blocks on the client.

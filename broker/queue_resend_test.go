@@ -110,6 +110,43 @@ func testTrimmedQoS2MessagesAreResentInOrder(t *testing.T) {
 	wantEmptyBacklog(t, c.nodes[1])
 }
 
+// The claim still finds the messages in the queue, and the first read does not.
+func TestQoS2MessagesTrimmedAfterTheClaimAreResentInOrder(t *testing.T) {
+	onVirtualTime(t, testQoS2MessagesTrimmedAfterTheClaimAreResentInOrder)
+}
+func testQoS2MessagesTrimmedAfterTheClaimAreResentInOrder(t *testing.T) {
+	c := newCluster(t, 2, Config{MaxBacklog: fleetBudget})
+	s, p := connect(t, c.nodes[0], 5, "s", persistent).subscribe(sub("t", 2)), connect(t, c.nodes[1], 5, "p")
+	var first []*packets.Packet
+	for _, size := range []int{1, 600_000, 2, 700_000, 3} {
+		p.publish("t", strings.Repeat("x", size), 2, false)
+		first = append(first, s.expect(packets.Publish))
+	}
+	c.crash(c.nodes[0])
+	var turns []func()
+	for range cap(c.nodes[1].broker.reads.queueTurns) {
+		turns = append(turns, takeTurn(c.nodes[1].broker.reads.queueTurns))
+	}
+	s = connectRaw(t, c.nodes[1], 5, "s", persistent)
+	synctest.Wait()
+	c.trimAll()
+	p.publish("t", "next", 1, false)
+	for _, end := range turns {
+		end()
+	}
+	s.wantConnack(0)
+	for _, m := range first {
+		s.wantResent(t, m)
+	}
+	s.wantMessages("t", "next")
+	for _, m := range first {
+		s.acknowledge(m)
+	}
+	s.disconnect()
+	connect(t, c.nodes[1], 5, "s", persistent).quiet()
+	wantEmptyBacklog(t, c.nodes[1])
+}
+
 func TestWaitingRetainedCopyHoldsNoMemory(t *testing.T) {
 	onVirtualTime(t, testWaitingRetainedCopyHoldsNoMemory)
 }

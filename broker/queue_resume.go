@@ -105,10 +105,7 @@ func (c *client) resumeQoS2(out session.Out) {
 	if out.Message != nil && !out.Pos.Retained() {
 		// The stored queue dropped the message while it was in flight, so the QoS 2 state carries it.
 		o.reservedIDs[out.PacketID] = session.Inflight{}
-		mg := subsOfCopy(out.Copy)
-		resendQoS2(c, outMessage{
-			m: out.Message, pos: out.Pos, copyID: out.Copy, ids: mg.subIDs(), id: out.PacketID, qos: 2, dup: true, qos2Logged: true,
-		})
+		resendQoS2(c, trimmedMessage(out, out.Message, nil))
 		return
 	}
 	retained := out.Pos.Retained()

@@ -3,6 +3,8 @@ package fsm
 import (
 	"encoding/binary"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
@@ -92,18 +94,61 @@ func (all sentMessages) remove(b *batch, o *logpb.Out) {
 
 // Sent reads the message of a state "sent" (see View).
 func (v *view) Sent(p session.Pos, topic string) (*session.Message, error) {
-	value, closer, err := v.snap.Get(sentKey(p, topic))
-	if err != nil {
-		return nil, err
+	m, _, err := v.keepSent(p, &logpb.Message{Topic: topic})
+	return m, err
+}
+
+// keepSent passes the message that the state "sent" at p holds, or refers to, to the Keeper. It returns nil unless that takes it.
+func (v *view) keepSent(p session.Pos, held *logpb.Message) (_ *session.Message, more bool, _ error) {
+	m := messageOf(held)
+	if IsTopicOnly(m) {
+		value, closer, err := v.snap.Get(sentKey(p, m.Topic))
+		if err != nil {
+			return nil, false, err
+		}
+		defer closer.Close()
+		rec, err := unmarshalBorrowing(value)
+		if err != nil {
+			return nil, false, err
+		}
+		m = messageOf(rec)
 	}
-	defer closer.Close()
-	rec, err := unmarshalBorrowing(value)
-	if err != nil {
-		return nil, err
+	take, more := v.keep(p.Message(), m)
+	if !take {
+		m = nil
 	}
-	m := messageOf(rec)
-	if take, _ := v.keep(p.Message(), m); !take {
+	return m, more, nil
+}
+
+// Deliveries returns what a connection has to send next (see View).
+func (v *view) Deliveries(client string, after session.Pos, limit int) (list []Queued, err error) {
+	s := v.visible.session(client)
+	if s == nil {
 		return nil, nil
 	}
-	return m, nil
+	if s.cursorPos() <= after {
+		return v.readQueue(nil, s, after, limit)
+	}
+	// The trim may be newer than the snapshot, which then has the messages in the queue, and not in their states.
+	var stored uint64
+	if err := readUint64(v.snap, string(namedKey(keyCursor, client)), &stored); err != nil {
+		return nil, err
+	}
+	cursor, more := max(session.Pos(stored), after), true
+	err = eachInRange(v.snap, outboundKey(client, after+1), outboundKey(client, cursor+1), func(_, value []byte) (bool, error) {
+		o := new(logpb.Out)
+		if err := proto.Unmarshal(value, o); err != nil || o.Message == nil || isSkipped(o) {
+			return true, err
+		}
+		m, keepsMore, err := v.keepSent(session.Pos(o.Pos), o.Message)
+		if m != nil {
+			list = append(list, Queued{Pos: session.Pos(o.Pos), Message: m})
+		}
+		more = keepsMore && len(list) < limit
+		return more, err
+	})
+	if err != nil || !more {
+		return list, err
+	}
+	return v.readQueue(list, s, cursor, limit-len(list))
 }

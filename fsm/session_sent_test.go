@@ -95,3 +95,36 @@ func TestSentRecordNeedsItsLevel(t *testing.T) {
 		equal(t, "the level", []uint32{LevelOf(outboundItem("c", 1, 1, session.OutSent, SentRecord(m, level)))}, []uint32{level})
 	}
 }
+
+// A connection finds a QoS 2 message that awaits PUBREC whether its view is older or newer than the trim that drops it.
+func TestDeliveriesAcrossATrim(t *testing.T) {
+	r := newTape(t)
+	_, epoch := r.connect("a", &logpb.Claim{Client: "c", Expiry: session.Never})
+	r.subscribe("a", "c", epoch, 2, "t")
+	payloads := []string{"sent", sentImage, "received", "unsent", "kept"}
+	var positions []session.Pos
+	for _, payload := range payloads {
+		r.retain("a", "c", epoch, "t", payload)
+		positions = append(positions, session.At(r.index, 0))
+	}
+	for i, state := range []session.OutState{session.OutSent, session.OutSent, session.OutReceived} {
+		r.admin("a", outboundItem("c", epoch, positions[i], state, nil))
+	}
+	older := r.store.View()
+	defer older.Close()
+	r.trim(&logpb.Trim{All: uint64(positions[3])})
+	newer := r.store.View()
+	defer newer.Close()
+	read := func(v View, after session.Pos, limit int) (got []string) {
+		list, err := v.Deliveries("c", after, limit)
+		require.NoError(t, err)
+		for _, q := range list {
+			got = append(got, string(q.Message.Payload))
+		}
+		return got
+	}
+	equal(t, "the older view", read(older, 0, 10), payloads)
+	equal(t, "the newer view", read(newer, 0, 10), []string{"sent", sentImage, "kept"})
+	equal(t, "with a limit", read(newer, 0, 2), []string{"sent", sentImage})
+	equal(t, "after the first", read(newer, positions[0], 10), []string{sentImage, "kept"})
+}

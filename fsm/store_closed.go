@@ -18,6 +18,8 @@ func (closedView) Queue(dst []Queued, _ string, _ session.Pos, _ int) ([]Queued,
 	return dst, ErrClosed
 }
 
+func (closedView) Deliveries(string, session.Pos, int) ([]Queued, error) { return nil, ErrClosed }
+
 func (closedView) Retained(string, []byte, session.Pos, func(session.Pos, *session.Message) bool) error {
 	return ErrClosed
 }

@@ -19,6 +19,7 @@ func TestReadsFailAfterClose(t *testing.T) {
 	}
 	reads := map[string]func() error{
 		"Queue":       func() error { v := s.View(); _, err := v.Queue(nil, "c", 0, 1); return errors.Join(err, v.Close()) },
+		"Deliveries":  func() error { v := s.View(); _, err := v.Deliveries("c", 0, 1); return errors.Join(err, v.Close()) },
 		"Retained":    func() error { v := s.View(); return errors.Join(retained(v), v.Close()) },
 		"HistoryView": func() error { v := s.HistoryView(); return errors.Join(v.Scan(new(Segment), Scan{}, nil), v.Close()) },
 		"Plan":        func() error { _, err := s.NewTrimmer().Plan(0); return err },

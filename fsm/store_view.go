@@ -78,15 +78,19 @@ const QueueReadBytes = 4 << 20
 
 // Queue returns a client's unacknowledged messages (see View), at one seek for each filter that has any.
 func (v *view) Queue(dst []Queued, client string, after session.Pos, limit int) ([]Queued, error) {
-	found, ok := v.visible.sessions.Load(client)
-	if !ok {
+	s := v.visible.session(client)
+	if s == nil {
 		return dst, nil
 	}
-	s := found.(*sess)
+	return v.readQueue(dst, s, max(after, s.cursorPos()), limit)
+}
+
+// readQueue is Queue without regard to the session's cursor.
+func (v *view) readQueue(dst []Queued, s *sess, after session.Pos, limit int) ([]Queued, error) {
 	v.postings = v.postings[:0]
 	var qos0 []*sub // these may match a message without having a posting for it
 	for _, n := range s.subList() {
-		from := max(after, n.since, s.cursorPos())
+		from := max(after, n.since)
 		if n.QoS == 0 && n.filter.group == nil {
 			qos0 = append(qos0, n)
 		}
@@ -273,6 +277,9 @@ type View interface {
 	// order and each once. The caller must skip those at QoS 0 that are outside the spans of Claimed.Zero.
 	// It stops early after QueueReadBytes, and may block on the disk.
 	Queue(dst []Queued, client string, after session.Pos, limit int) ([]Queued, error)
+	// Deliveries is Queue for a connection that has read up to a position. If a trim has moved the cursor beyond that, it
+	// begins with the dropped QoS 2 messages that await PUBREC. Those have no Subscriptions.
+	Deliveries(client string, after session.Pos, limit int) ([]Queued, error)
 	// Retained calls yield for each unexpired retained message that matches filter and was published at or
 	// before upTo, until yield returns false. It goes in the order of topics.AppendTopicKey, and begins with
 	// the first key that is greater than after.

@@ -333,6 +333,10 @@ func (fakeView) Sent(session.Pos, string) (*session.Message, error) {
 	panic("a bridge reads no QoS 2 state")
 }
 
+func (fakeView) Deliveries(string, session.Pos, int) ([]fsm.Queued, error) {
+	panic("a bridge reads no QoS 2 state")
+}
+
 func (fakeView) SetKeeper(fsm.Keeper) { panic("a bridge sets no keeper") }
 func (fakeView) Close() error         { return nil }
 
