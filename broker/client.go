@@ -97,6 +97,7 @@ type client struct {
 	skipCheckAt      atomic.Int64  // the tick at which checkSkipped is due, or 0
 	stallCheckAt     atomic.Int64  // the same for checkStalled
 	sweepRequested   atomic.Bool   // the next sweep will visit the connection
+	nextRequested    *client       // the next in sweepSchedule.requested
 	takeoverPending  atomic.Bool   // a newer connection is waiting for this one to end
 	proposals        atomic.Int32  // the client's commands in flight to the Raft log
 	publishes        atomic.Int32  // those of them that are messages

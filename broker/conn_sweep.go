@@ -26,15 +26,33 @@ const noSweep = math.MaxInt64
 type sweepSchedule struct {
 	mu            sync.Mutex // no other lock is taken under it
 	due           wakeup.Schedule[*client]
-	policyVersion atomic.Uint64 // the Authenticator.Version at the last sweep
-	resumedAt     atomic.Int64  // the tick at which the last pause ended, or 0
+	requested     atomic.Pointer[client] // those that have called requestSweep, linked by nextRequested
+	policyVersion atomic.Uint64          // the Authenticator.Version at the last sweep
+	resumedAt     atomic.Int64           // the tick at which the last pause ended, or 0
 }
 
 // requestSweep has the next sweep visit c. Call it after the change that the sweeper must see. No request is lost,
-// because the sweeper clears sweepRequested before it reads anything else.
+// because the sweeper clears sweepRequested before it reads anything else. It takes no lock: thousands of writers call it
+// at once, and each would hold its write buffer while it waits.
 func (c *client) requestSweep() {
-	if !c.sweepRequested.Load() && !c.sweepRequested.Swap(true) {
-		c.scheduleSweep(0)
+	if c.sweepRequested.Load() || c.sweepRequested.Swap(true) {
+		return
+	}
+	for list := &c.b.sweeps.requested; ; {
+		if c.nextRequested = list.Load(); list.CompareAndSwap(c.nextRequested, c) {
+			return
+		}
+	}
+}
+
+// addRequested makes the connections due that have called requestSweep. The caller holds mu.
+func (s *sweepSchedule) addRequested() {
+	for next := s.requested.Swap(nil); next != nil; {
+		c := next
+		if next, c.nextRequested = c.nextRequested, nil; !c.unregistered {
+			c.sweepRequested.Store(false)
+			s.due.Add(c, 0)
+		}
 	}
 }
 
@@ -53,6 +71,8 @@ func (c *client) cancelSweeps() {
 	c.b.sweeps.mu.Lock()
 	defer c.b.sweeps.mu.Unlock()
 	c.unregistered = true
+	c.sweepRequested.Store(true) // Later requests then do nothing.
+	c.b.sweeps.addRequested()
 	c.b.sweeps.due.Remove(c)
 }
 
@@ -104,11 +124,11 @@ func (b *Broker) sweepAt(now int64) {
 		}
 	}
 	b.sweeps.mu.Lock()
+	b.sweeps.addRequested()
 	due := b.sweeps.due.Take(now / int64(sweepInterval))
 	b.sweeps.mu.Unlock()
 	b.n.visits.Add(uint64(len(due)))
 	for _, c := range due {
-		c.sweepRequested.Store(false)
 		if c.wakeOnSweep.Load() && c.wakeOnSweep.Swap(false) {
 			c.mu.Lock()
 			c.wakeWriter()

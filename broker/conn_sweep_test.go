@@ -113,3 +113,18 @@ func testPauseDisconnectsNobody(t *testing.T) {
 		t.Error("the keep alive does not go on from where the pause began")
 	}
 }
+
+// A writer holds a buffer of bufSize, so thousands of them must not queue for a lock that all connections share.
+func TestWriterDoesNotWaitForTheSweeper(t *testing.T) {
+	onVirtualTime(t, testWriterDoesNotWaitForTheSweeper)
+}
+func testWriterDoesNotWaitForTheSweeper(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
+	p := connect(t, n, 5, "p")
+	c := n.broker.findClient("p")
+	n.broker.sweepAt(n.broker.tick.Load())
+	n.broker.sweeps.mu.Lock()
+	defer n.broker.sweeps.mu.Unlock()
+	c.queueControl(func(dst []byte) []byte { return append(dst, packets.Pingresp<<4, 0) })
+	p.expect(packets.Pingresp)
+}

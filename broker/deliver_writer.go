@@ -61,8 +61,7 @@ func (c *client) writeLoop() {
 	defer c.wg.Done()
 	defer c.recoverPanic()
 	for {
-		buf := c.b.bufPool.Get().(*[]byte)
-		b, rest, w := c.nextWrite((*buf)[:0])
+		buf, b, rest, w := c.nextWrite()
 		if cap(b) <= 2*bufSize {
 			*buf = b[:0]
 		}
@@ -98,17 +97,19 @@ type writerTasks struct {
 	isBulk                     bool // the write has a large payload, or messages from the store
 }
 
-// nextWrite returns b filled with the packets to write now, the rest of the last packet if that is large, and
-// the writer's other tasks. If there is nothing to do, it marks the writer as stopped.
-func (c *client) nextWrite(b []byte) (_, rest []byte, w writerTasks) {
+// nextWrite returns a pooled buffer, the packets to write now, which begin in it, the rest of the last packet if that is
+// large, and the writer's other tasks. If there is nothing to do, it marks the writer as stopped.
+func (c *client) nextWrite() (buf *[]byte, b, rest []byte, w writerTasks) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.out.charge.releaseShared(c.out.sending)
 	c.out.sending = nil
 	c.out.reads.endWrite()
-	if c.out.awaitsRelease {
+	// The buffer is taken only now, because thousands of writers can wait for the locks of the steps above.
+	buf = c.b.bufPool.Get().(*[]byte)
+	if b = (*buf)[:0]; c.out.awaitsRelease {
 		c.out.writing = false
-		return b, nil, w
+		return buf, b, nil, w
 	}
 	b = c.fillBuffer(b)
 	rest, c.out.rest, w.close = c.out.rest, nil, c.out.closing
@@ -120,7 +121,7 @@ func (c *client) nextWrite(b []byte) (_, rest []byte, w writerTasks) {
 	if w.close || len(b) == 0 && w == (writerTasks{}) {
 		c.out.writing, c.out.hungUp = false, w.close
 	}
-	return b, rest, w
+	return buf, b, rest, w
 }
 
 // appendLarge appends the start of data to b, and leaves the rest to be written in place, so that slow receivers do

@@ -242,9 +242,9 @@ func (pl *clientReplays) awaitTurn(took time.Duration) (p *historyReplay, q play
 
 // readPage runs q, and cuts the page before the first message for which read has no memory. It then gives up the turn in
 // the scan queue that awaitTurn acquired, so a node has only one page for which no memory is reserved.
-func (pl *clientReplays) readPage(q playback.Query, read *storeRead) (playback.Page, error) {
+func (pl *clientReplays) readPage(q playback.Query, read *storeRead) (page playback.Page, err error) {
 	defer pl.b.longScans.leaveAndWakeNext(pl.cond)
-	page, err := pl.b.deps.History.Read(q)
+	onOwnStack(func() { page, err = pl.b.deps.History.Read(q) })
 	more := true
 	for i := range page.Records {
 		r, take := &page.Records[i], false

@@ -3,6 +3,7 @@ package broker
 import (
 	"bytes"
 	"container/list"
+	"iter"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -103,6 +104,14 @@ func newReadBudget(maxBytes, maxPacketSize int) *readBudget {
 func takeTurn(turns chan struct{}) (end func()) {
 	turns <- struct{}{}
 	return sync.OnceFunc(func() { <-turns })
+}
+
+// onOwnStack calls read on another goroutine, and passes on its panic. A read from the store needs a deep stack, which a
+// connection's goroutine would keep while it waits for its client.
+func onOwnStack(read func()) {
+	run, stop := iter.Pull(func(func(struct{}) bool) { read() })
+	defer stop()
+	run()
 }
 
 // reservedBytes returns how much of the budget is in use.

@@ -40,6 +40,9 @@ func (c *client) markBehind(pos session.Pos) {
 func (c *client) catchUp() {
 	c.mu.Lock()
 	c.out.reads.endWrite()
+	if c.out.queue.len() == 0 {
+		c.out.queue = fifo[outMessage]{} // The readBudget no longer covers its spare capacity.
+	}
 	after, limit, read := c.out.readPos, c.out.chunkSize, c.storeReads().begin(fromQueue)
 	c.mu.Unlock()
 	defer read.end()
@@ -65,12 +68,12 @@ func (c *client) catchUp() {
 }
 
 // readQueue waits for a turn, and returns the messages of a client's stored queue that read keeps, and the position of the view.
-func (b *Broker) readQueue(id string, after session.Pos, limit int, read *storeRead) ([]fsm.Queued, session.Pos, error) {
+func (b *Broker) readQueue(id string, after session.Pos, limit int, read *storeRead) (queued []fsm.Queued, at session.Pos, err error) {
 	defer takeTurn(b.reads.queueTurns)()
 	v := b.deps.Log.View()
 	v.SetKeeper(read.keep)
-	at := v.Pos()
-	queued, err := v.Deliveries(id, after, limit)
+	at = v.Pos()
+	onOwnStack(func() { queued, err = v.Deliveries(id, after, limit) })
 	return queued, at, errors.Join(err, v.Close())
 }
 
