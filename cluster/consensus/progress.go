@@ -124,17 +124,22 @@ func newProgressJudge(self string, limits progressLimits, now time.Duration) *pr
 // record takes a node's report. lag is for how long the leader has had the oldest entry that the node has not
 // applied.
 func (j *progressJudge) record(node string, r selfReport, lag time.Duration, serving bool, now time.Duration) {
+	// The reports that were due during a cut may be lost. The next one shows no delay, although the clients have waited.
+	var silence time.Duration
 	n := j.nodes[node]
 	if n == nil || n.Process != r.Process { // A new leader continues what the last one has told the node.
 		n = &nodeProgress{late: meter(min(r.DelayedFor, j.patience)), delayedSince: now - r.DelayedFor}
 		if j.nodes[node] = n; r.Excluded != "" {
 			n.excluded, n.excludedUntil, n.late = r.Excluded, now+r.ReturnsIn, meter(j.patience)
 		}
+	} else if j.isHeard(n) {
+		silence = j.overdue(n)
 	}
 	// All have waited for the election, so the time before this term counts only if the node's own disk has taken it.
 	n.selfReport, n.reportedAt, n.lateBy = r, now, min(max(lag, r.Waiting), max(now-j.began, r.Write))
 	n.peakWrite, n.serving = max(n.peakWrite, r.Write), serving
 	n.batchesLost = n.lateBy > max(j.delay, slowFactor*lag)
+	n.lateBy = max(n.lateBy, silence)
 	j.followCatchUp(n, now)
 	j.checkExclusion(n)
 }

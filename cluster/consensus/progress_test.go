@@ -159,6 +159,32 @@ func TestOnlyASecondOutageExcludes(t *testing.T) {
 	}
 }
 
+// The reports that a node sends during a cut may be lost. The next one then shows no delay, although its clients have waited.
+func TestCutsThatExclude(t *testing.T) {
+	const s = time.Second
+	for name, tt := range map[string]struct {
+		lost, arrived time.Duration // for how long its reports do that
+		times         int
+		want          bool
+	}{
+		"one of 4 s":                 {3 * s, time.Minute, 1, false},
+		"2 s every 6 s":              {s, 5 * s, 100, false},
+		"3 s every 12 s":             {2 * s, 10 * s, 100, false},
+		"3 s every 6 s, three times": {2 * s, 4 * s, 3, true},
+	} {
+		r := newJudgeRun()
+		for range tt.times {
+			r.conditions["c"] = condition{silent: true}
+			r.pass(tt.lost)
+			r.conditions["c"] = condition{}
+			r.pass(tt.arrived)
+		}
+		if got := r.changes > 0; got != tt.want || r.gaveWayAt != 0 {
+			t.Errorf("%s: excluded is %v, and the leader gave way at %v", name, got, r.gaveWayAt)
+		}
+	}
+}
+
 // outage keeps c silent for 20 s. It then needs 3 s to reach its new incarnation, and reports the given lags, in seconds.
 func (r *judgeRun) outage(report selfReport, lags ...float64) {
 	r.conditions["c"] = condition{silent: true}

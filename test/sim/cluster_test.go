@@ -42,6 +42,8 @@ type cluster struct {
 	diskFaults diskCounters
 	// repairing is set from damage to a disk until the cluster has recovered from it.
 	repairing atomic.Bool
+	// isDegraded is set during a fault of withDegradation.
+	isDegraded atomic.Bool
 
 	mu      sync.Mutex
 	rng     *rand.Rand

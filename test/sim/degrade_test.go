@@ -12,7 +12,7 @@ import (
 )
 
 // Publishers must be served promptly from recoveryTime after a node became slow, until the fault ends. That is longer
-// than the three leases of P13, because the timeouts of clients and takeovers are not scaled down with the lease.
+// than the three leases of P13, because the timeouts of clients are not scaled down with the lease.
 const (
 	recoveryTime = 5 * lease
 	degradedTime = 8 * lease
@@ -69,6 +69,8 @@ func (c *cluster) degrade(what string, fault degrade.Fault, severity degrade.Sev
 		limit = lease * 2 / 5
 	}
 	defer c.begin(name+": "+what, nodes())()
+	c.isDegraded.Store(true)
+	defer c.isDegraded.Store(false)
 	c.later(recoveryTime, func() { c.rec.ExpectProgress(limit) })
 	fault.Run([]degrade.Target{target}, severity, degradedTime, lease/5, int(load))
 	c.rec.EndProgress()

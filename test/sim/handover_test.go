@@ -25,8 +25,22 @@ type handOverAnswer struct {
 
 var errDown = errors.New("the node is down")
 
-// handOver is the broker's EndForTakeover on another node.
+// handOver is the broker's EndForTakeover on another node. The broker waits 1 s for it, a fifth of the default lease. Where
+// waits are judged in leases, that time is scaled down with the lease too.
 func (p *process) handOver(ctx context.Context, node string, t broker.Takeover) (*logpb.Release, error) {
+	if !p.c.isDegraded.Load() {
+		return p.askForHandOver(ctx, node, t)
+	}
+	ctx, cancel := context.WithTimeout(ctx, lease/5)
+	defer cancel()
+	release, err := p.askForHandOver(ctx, node, t)
+	if err != nil && ctx.Err() != nil {
+		return nil, nil // The broker would try again after an error, which it does not after its own timeout.
+	}
+	return release, err
+}
+
+func (p *process) askForHandOver(ctx context.Context, node string, t broker.Takeover) (*logpb.Release, error) {
 	up := false
 	for _, m := range p.store.Members() {
 		up = up || m.Node == node && m.Incarnation != 0
