@@ -22,19 +22,15 @@ func refusingAlarms(full fsm.FullQueues) []api.Alarm {
 	const maxNamed = 3
 	level, names, purge := api.AlarmWarning, []phrase(nil), phrase{}
 	var queues []string
-	ofOwner := map[string]int{}
+	owners := map[string]bool{}
 	for _, key := range slices.Sorted(maps.Keys(full)) {
-		name := named(key)
+		name, owner := named(key), full[key]
 		tenant, queue := tenancy.SplitClientID(key)
 		if tenant != "" {
-			level, name = api.AlarmCritical, say("%s for tenant %s", named(queue), tenant)
-		} else if full[key] == "" {
-			level = api.AlarmCritical
+			name, owner = say("%s for tenant %s", named(queue), tenant), ""
 		}
-		if tenant == "" {
-			ofOwner[full[key]]++
-		} else {
-			ofOwner[""]++
+		if owners[owner] = true; owner == "" {
+			level = api.AlarmCritical
 		}
 		if len(names) < maxNamed {
 			names, queues = append(names, name), append(queues, queue)
@@ -43,7 +39,7 @@ func refusingAlarms(full fsm.FullQueues) []api.Alarm {
 			}
 		}
 	}
-	if purge.en != "" && len(ofOwner) < len(full) {
+	if purge.en != "" && len(owners) < len(full) {
 		purge = say(" If several of them hold the same messages, discarding those of one frees no room (mqcluster share list).")
 	}
 	a := newAlarm(level, queueRefusing, "", "", say("Publishes are refused, because there is no more room for the queue of %s: repair the connector's target or start the group's workers, and retry or clear their rejected messages. To gain time, enlarge the volumes, or raise queue.total_bytes or the tenant's quota.%s",
