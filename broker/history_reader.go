@@ -244,7 +244,7 @@ func (pl *clientReplays) awaitTurn(took time.Duration) (p *historyReplay, q play
 // the scan queue that awaitTurn acquired, so a node has only one page for which no memory is reserved.
 func (pl *clientReplays) readPage(q playback.Query, read *storeRead) (page playback.Page, err error) {
 	defer pl.b.longScans.leaveAndWakeNext(pl.cond)
-	onOwnStack(func() { page, err = pl.b.deps.History.Read(q) })
+	pl.b.reads.run(func() { page, err = pl.b.deps.History.Read(q) })
 	more := true
 	for i := range page.Records {
 		r, take := &page.Records[i], false

@@ -31,6 +31,7 @@ type readBudget struct {
 
 	// The store loads a message before its size is known, so only a few reads may run at once.
 	queueTurns, retainedTurns chan struct{}
+	pause                     atomic.Pointer[chan struct{}] // if set, no read begins until it is closed
 
 	mu sync.Mutex // is taken after client.mu
 	// Messages of up to bufSize have a pool of their own, so that they do not wait behind firmware images.
@@ -106,12 +107,29 @@ func takeTurn(turns chan struct{}) (end func()) {
 	return sync.OnceFunc(func() { <-turns })
 }
 
-// onOwnStack calls read on another goroutine, and passes on its panic. A read from the store needs a deep stack, which a
+// PauseReads calls during while no connection begins a read from disk. It does nothing and returns false if none is reading.
+func (b *Broker) PauseReads(during func()) bool {
+	l := b.reads
+	if len(l.queueTurns)+len(l.retainedTurns)+l.reservedBytes() == 0 {
+		return false
+	}
+	pause := make(chan struct{})
+	l.pause.Store(&pause)
+	defer close(pause)
+	defer l.pause.Store(nil)
+	during()
+	return true
+}
+
+// run calls read on another goroutine, and passes on its panic. A read from the store needs a deep stack, which a
 // connection's goroutine would keep while it waits for its client.
-func onOwnStack(read func()) {
-	run, stop := iter.Pull(func(func(struct{}) bool) { read() })
+func (l *readBudget) run(read func()) {
+	if pause := l.pause.Load(); pause != nil {
+		<-*pause
+	}
+	start, stop := iter.Pull(func(func(struct{}) bool) { read() })
 	defer stop()
-	run()
+	start()
 }
 
 // reservedBytes returns how much of the budget is in use.

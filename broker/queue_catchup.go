@@ -73,7 +73,7 @@ func (b *Broker) readQueue(id string, after session.Pos, limit int, read *storeR
 	v := b.deps.Log.View()
 	v.SetKeeper(read.keep)
 	at = v.Pos()
-	onOwnStack(func() { queued, err = v.Deliveries(id, after, limit) })
+	b.reads.run(func() { queued, err = v.Deliveries(id, after, limit) })
 	return queued, at, errors.Join(err, v.Close())
 }
 

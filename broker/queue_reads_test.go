@@ -349,3 +349,25 @@ func TestCleanSessionIsDisconnectedForALoss(t *testing.T) {
 		})
 	}
 }
+
+func TestPauseReads(t *testing.T) { onVirtualTime(t, testPauseReads) }
+func testPauseReads(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
+	connect(t, n, 5, "s", persistent).subscribe(sub("t", 1)).disconnect()
+	connect(t, n, 5, "p").publish("t", "queued", 1, false)
+	if n.broker.PauseReads(func() { t.Error("reads are paused although nobody reads") }) {
+		t.Error("it reports a pause although nobody reads")
+	}
+	defer takeTurn(n.broker.reads.retainedTurns)()
+	var s *peer
+	isPaused := n.broker.PauseReads(func() {
+		s = connect(t, n, 5, "s", persistent)
+		if synctest.Wait(); n.broker.n.out[1].Load() > 0 {
+			t.Error("a message was read during the pause")
+		}
+	})
+	if !isPaused {
+		t.Fatal("reads were not paused")
+	}
+	s.wantMessages("t", "queued")
+}

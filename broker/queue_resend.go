@@ -71,7 +71,7 @@ func (s *retainedSender) tryResend(m outMessage, push func(outMessage)) (isQueue
 		endTurn := takeTurn(s.b.reads.retainedTurns)
 		v := s.b.deps.Log.View()
 		v.SetKeeper(m.read.keep)
-		onOwnStack(func() { m.m, err = v.Sent(m.pos, m.m.Topic) })
+		s.b.reads.run(func() { m.m, err = v.Sent(m.pos, m.m.Topic) })
 		err = errors.Join(err, v.Close())
 		endTurn()
 	}

@@ -271,7 +271,7 @@ func (s *retainedSender) read(p *retainedScan, pinned *pinnedView, limit int, me
 	began := time.Now()
 	read := func(v fsm.View) {
 		v.SetKeeper(memory.keep)
-		onOwnStack(func() {
+		s.b.reads.run(func() {
 			err = v.Retained(p.Filter, p.after, p.at, func(pos session.Pos, m *session.Message) bool {
 				got = append(got, retainedMessage{pos, m, memory})
 				return len(got) < limit

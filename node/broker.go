@@ -63,6 +63,7 @@ func (n *Node) openBroker(ctx context.Context) (err error) {
 		return err
 	}
 	n.onClose("broker", n.broker.Close)
+	n.mem.setPauseReads(n.broker.PauseReads)
 	return nil
 }
 

@@ -87,6 +87,8 @@ type memoryMonitor struct {
 	samples   []metrics.Sample // liveMemoryMetrics, then mappedMemoryMetrics; guarded by sampling
 
 	sampling sync.Mutex
+	// pauseReads is Broker.PauseReads, or nil. It is guarded by sampling.
+	pauseReads func(during func()) bool
 
 	clients     atomic.Uint64 // peak number of clients since traffic began; 0 without traffic
 	messages    int64         // used only by recordTraffic, like lastTraffic
@@ -218,6 +220,23 @@ func (m *memoryMonitor) fits(need int64) bool {
 func (m *memoryMonitor) sample() {
 	m.sampling.Lock()
 	defer m.sampling.Unlock()
+	used := m.measure()
+	// What is allocated during a collection counts as live. Thousands of clients that read from disk add tens of megabytes that way.
+	if !m.low.Load() && m.fractionOf(used) > lowMemoryAbove && m.pauseReads != nil && m.pauseReads(runtime.GC) {
+		used = m.measure()
+	}
+	m.setUsed(used)
+	m.tuneGC(used)
+}
+
+func (m *memoryMonitor) setPauseReads(pause func(during func()) bool) {
+	m.sampling.Lock()
+	defer m.sampling.Unlock()
+	m.pauseReads = pause
+}
+
+// measure returns the bytes in use, and updates the runtime's limit. The caller holds sampling.
+func (m *memoryMonitor) measure() uint64 {
 	own := residentBytes()
 	metrics.Read(m.samples)
 	own = min(own, residentBytes()) // a concurrent change must not count as external memory
@@ -230,10 +249,8 @@ func (m *memoryMonitor) sample() {
 	}
 	mapped := m.samples[parts].Value.Uint64() - m.samples[parts+1].Value.Uint64()
 	m.setRuntimeLimit(max(own, mapped) - mapped)
-	used += m.external
 	m.unused.sample(m.limit / fragmentationDivisor)
-	m.setUsed(used)
-	m.tuneGC(used)
+	return used + m.external
 }
 
 // tuneGC adapts GOGC to the bytes in use. That briefly stops the world, so small changes are skipped.
@@ -248,8 +265,10 @@ func (m *memoryMonitor) tuneGC(used uint64) {
 }
 
 // usedFraction returns the used share of the memory limit, including the reserve and heap fragmentation.
-func (m *memoryMonitor) usedFraction() float64 {
-	return float64(m.used.Load()+m.reserve+m.unused.bytes.Load()) / float64(m.limit)
+func (m *memoryMonitor) usedFraction() float64 { return m.fractionOf(m.used.Load()) }
+
+func (m *memoryMonitor) fractionOf(used uint64) float64 {
+	return float64(used+m.reserve+m.unused.bytes.Load()) / float64(m.limit)
 }
 
 // usage returns the bytes in use and the limit, which is 0 if there is none.

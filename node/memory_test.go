@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"log/slog"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"strings"
 	"testing"
@@ -27,6 +28,36 @@ func TestMemoryIsShort(t *testing.T) {
 	}
 	if n := strings.Count(out.String(), "memory is low"); n != 2 {
 		t.Errorf("it was said %d times, want 2:\n%s", n, out.String())
+	}
+}
+
+// Memory is low only if it stays so in a collection during which no client reads from disk.
+func TestGarbageOfReadsDoesNotMakeMemoryLow(t *testing.T) {
+	const room = 128 << 20
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
+	for _, tt := range []struct{ isReading, isGarbage, low bool }{{true, true, false}, {true, false, true}, {false, true, true}} {
+		m, err := newMemoryMonitor(1<<40, slog.New(slog.DiscardHandler), prometheus.NewRegistry())
+		if err != nil {
+			t.Fatal(err)
+		}
+		runtime.GC()
+		m.sample()
+		m.limit = uint64(float64(m.used.Load()+room) / lowMemoryAbove)
+		held := new(make([]byte, 2*room))
+		runtime.GC()
+		m.setPauseReads(func(during func()) bool {
+			if tt.isGarbage {
+				*held = nil
+			}
+			if tt.isReading {
+				during()
+			}
+			return tt.isReading
+		})
+		if m.sample(); m.low.Load() != tt.low {
+			t.Errorf("%+v: low is %v", tt, !tt.low)
+		}
+		runtime.KeepAlive(held)
 	}
 }
 
