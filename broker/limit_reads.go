@@ -236,6 +236,7 @@ func (l *readBudget) release(r *reservation) {
 	if r.refs--; r.refs > 0 {
 		return
 	}
+	r.payload = nil // A ticket's timer refers to r for another second, in which hundreds of megabytes can be sent.
 	if l.shared[r.key] == r {
 		delete(l.shared, r.key)
 	}

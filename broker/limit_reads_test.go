@@ -84,3 +84,15 @@ func TestReservationSharesOnlyEqualPayloads(t *testing.T) {
 		t.Error("want one copy of the payload, and no other payload replaced by it")
 	}
 }
+
+func TestTicketKeepsNoPayloadAfterItsRelease(t *testing.T) {
+	l, key := newReadBudget(1<<20, 1<<16), readKey{pos: 1, size: 100_000}
+	first, second := l.request(key, true, "u", nil), l.request(key, true, "u", nil)
+	first.share([]byte("image"))
+	if l.release(first.reservation); string(second.payload) != "image" {
+		t.Error("the payload is gone while a connection still uses it")
+	}
+	if l.release(second.reservation); first.payload != nil {
+		t.Error("the payload stays in memory, although the budget no longer counts it")
+	}
+}
