@@ -36,11 +36,12 @@ func TestFleetWakesUp(t *testing.T) {
 	for name, f := range harness.Sized(map[string]wakingFleet{
 		"one image": {devices: 150, count: 4, size: 2_000_000},
 	}, map[string]wakingFleet{
-		"one image":   {devices: 3000, count: 20, size: 250_000},
-		"large parts": {devices: 400, count: 4, size: 2_000_000},
-		"small parts": {devices: 3000, count: 1000, size: 2000},
-		"own images":  {devices: 3000, count: 2, size: 250_000, isOwn: true},
-		"retained":    {devices: 3000, count: 4, size: 250_000, isRetained: true},
+		"one image":      {devices: 3000, count: 20, size: 250_000},
+		"large parts":    {devices: 400, count: 4, size: 2_000_000},
+		"small parts":    {devices: 3000, count: 1000, size: 2000},
+		"own images":     {devices: 3000, count: 2, size: 250_000, isOwn: true},
+		"retained":       {devices: 3000, count: 4, size: 250_000, isRetained: true},
+		"large retained": {devices: 300, count: 1, size: 3_000_000, isRetained: true},
 	}) {
 		t.Run(name, f.run)
 	}
