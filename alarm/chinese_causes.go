@@ -10,6 +10,8 @@ var chineseCauses = map[string]string{ //nolint:gosec // translations, not crede
 	"queued messages deleted, because the client may no longer read them": "客户端已无权读取，排队的消息已被删除",
 	"the publisher of a delayed message lost access before it was due":    "延迟消息到期前，其发布者已失去权限",
 
+	"queued messages deleted, because the client subscribes to more than it may read": "客户端订阅的范围超出其读取权限，排队的消息已被删除",
+
 	"workers disconnect while they process a message, which is tried again later": "成员在处理消息时断开连接，该消息稍后会重试",
 	"the last member of a share group left, and its backlog was set aside":        "共享订阅组的最后一个成员已离开，其积压已被搁置",
 	"no new share group, because too many have ended with messages set aside":     "已结束且留有搁置消息的共享订阅组过多，无法创建新组",

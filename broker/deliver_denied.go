@@ -11,8 +11,8 @@ import (
 )
 
 // A session's queue holds all that its subscriptions match, so a client that may read only a part of a wide subscription
-// skips messages all the time. A skipped QoS 1 or 2 message is a problem only if the client could read it at some time while
-// it was queued, or if the rules let nothing through to its subscriptions.
+// skips messages all the time. Every skipped QoS 1 or 2 message is reported. It raises an alarm only if the client is known to
+// have been able to read it while it was queued, or if the rules let nothing through to its subscriptions.
 
 // FormerRights are the permissions that a client had before a change of the ACL rules at cluster time Until.
 type FormerRights struct {
@@ -22,18 +22,25 @@ type FormerRights struct {
 
 // deniedMessages counts the QoS 1 and 2 messages that left a session's queue because its client may not read them.
 type deniedMessages struct {
-	total      atomic.Int64
-	unreported atomic.Int32           // those that are a problem
-	topic      atomic.Pointer[string] // of the last such message
+	total              atomic.Int64
+	lostAccess, others deniedCount // only the former raise an alarm
+}
+
+// deniedCount counts the denied messages of one problem until they are reported.
+type deniedCount struct {
+	unreported atomic.Int32
+	topic      atomic.Pointer[string] // of the last message
 }
 
 // add counts a message that was deleted from the queue of c.
-func (d *deniedMessages) add(c *client, topic string, isProblem bool) {
+func (d *deniedMessages) add(c *client, topic string, hasLostAccess bool) {
 	d.total.Add(1)
-	if isProblem {
-		d.topic.Store(new(shortenTopic(topic)))
-		c.addToReport(&d.unreported, 1)
+	count := &d.others
+	if hasLostAccess {
+		count = &d.lostAccess
 	}
+	count.topic.Store(new(shortenTopic(topic)))
+	c.addToReport(&count.unreported, 1)
 }
 
 // addSkipped counts the denied messages of a read of the stored queue. The caller must not hold client.mu, because
@@ -59,10 +66,15 @@ func deniesSubscriptions(r Rights, q *fsm.Queued) bool {
 	return !slices.ContainsFunc(q.Subscriptions, func(s session.Subscription) bool { return r.MayReceiveFrom(s.Filter) })
 }
 
-// report records the problem, if messages were added to it since the last call.
+// report records the problems to which messages were added since the last call.
 func (d *deniedMessages) report(who *identity) {
-	if topic := d.topic.Load(); topic != nil {
-		who.reportDropCount(&d.unreported, problems.QueueDenied, "deleting queued messages that the client may no longer read", "topic", *topic)
+	d.lostAccess.report(who, problems.QueueDenied, "deleting queued messages that the client may no longer read")
+	d.others.report(who, problems.QueueUnreadable, "deleting queued messages that the client subscribes to but may not read")
+}
+
+func (n *deniedCount) report(who *identity, reason, line string) {
+	if topic := n.topic.Load(); topic != nil {
+		who.reportDropCount(&n.unreported, reason, line, "topic", *topic)
 	}
 }
 

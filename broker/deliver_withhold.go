@@ -59,15 +59,16 @@ func (c *client) withhold(m *outMessage) bool {
 	if !o.checks.denies(m) {
 		return false
 	}
-	if m.durable && m.qos > 0 && !m.shared {
-		c.denied.add(c, m.m.Topic, true) // It was permitted when it was queued or first sent.
-	}
 	f, isInflight := o.inflight.get(m.id)
-	if m.qos == 2 && m.dup && isInflight {
+	hasBegun := m.qos == 2 && m.dup && isInflight
+	if hasBegun && m.shared {
+		c.addToReport(&c.discardedJobs, 1)
+	} else if m.durable && m.qos > 0 {
+		// It was permitted when it was queued or first sent. A job gets here only during an upgrade from below LevelV070.
+		c.denied.add(c, m.m.Topic, !m.shared)
+	}
+	if hasBegun {
 		c.countDrop(dropDenied, m.m, m.pos)
-		if m.shared {
-			c.addToReport(&c.discardedJobs, 1)
-		}
 		c.releaseWithoutPublish(m.id, f)
 		return true
 	}

@@ -57,10 +57,11 @@ const (
 	EMQXOff   = "emqx_off"   // a subscription needs the setting compatibility.emqx
 	EMQXTopic = "emqx_topic" // a subscription is to a system topic of EMQX that has no equivalent
 
-	QueueRefusing  = "queue_refusing"  // a message was refused, because it would join a full connector or share group
-	QueueAged      = "queue_aged"      // queued messages were deleted for their age while queue.max_age was set
-	QueueAbandoned = "queue_abandoned" // the queues were full, and a session that nobody can resume has lost its messages
-	QueueDenied    = "queue_denied"    // queued messages were deleted, because their client may no longer read them
+	QueueRefusing   = "queue_refusing"   // a message was refused, because it would join a full connector or share group
+	QueueAged       = "queue_aged"       // queued messages were deleted for their age while queue.max_age was set
+	QueueAbandoned  = "queue_abandoned"  // the queues were full, and a session that nobody can resume has lost its messages
+	QueueDenied     = "queue_denied"     // queued messages were deleted, because their client may no longer read them
+	QueueUnreadable = "queue_unreadable" // likewise, but it is not known that the client ever could, so there is no alarm
 
 	DelayedLate    = "delayed_late"    // an overdue delayed message was dropped
 	DelayedOverdue = "delayed_overdue" // one was set aside
@@ -295,6 +296,10 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 	case QueueDenied:
 		return KindQueue, "queued messages deleted, because the client may no longer read them",
 			"if that was not intended, correct the rules (see mqcluster acl history) and publish the messages again"
+	case QueueUnreadable:
+		return KindQueue, "queued messages deleted, because the client subscribes to more than it may read",
+			"if it needs the deleted messages, correct its permissions (see mqcluster acl explain) and publish them again; " +
+				"otherwise narrow its subscription, which ends this report"
 	case QueueAbandoned:
 		return KindQueue, "no room for the queue of a removed user, messages dropped", "end the session with mqcluster session end"
 	case QueueRefusing:
@@ -401,9 +406,9 @@ func minReportCount(reason string) int64 {
 	return 1
 }
 
-// logIntervalOf returns LogInterval, or an hour for the reason that a load balancer's health check causes.
+// logIntervalOf returns LogInterval, or an hour for the reasons that a health check or a wide subscription causes all the time.
 func logIntervalOf(reason string) time.Duration {
-	if reason == NoConnect {
+	if reason == NoConnect || reason == QueueUnreadable {
 		return 60 * LogInterval
 	}
 	return LogInterval

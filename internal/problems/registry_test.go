@@ -193,3 +193,18 @@ func TestTakeoversFarApartAreNoProblem(t *testing.T) {
 		t.Errorf("three takeovers in a row are listed %d times, want a problem and a trouble", n)
 	}
 }
+
+// Alarms are made from Troubles, also by nodes that do not know the reason.
+func TestWideSubscriptionIsListedWithoutAlarmAndLoggedHourly(t *testing.T) {
+	b, now, log := book()
+	for range 60 {
+		*now = now.Add(time.Minute)
+		b.Record(Report{Reason: QueueUnreadable, Client: "backend", Source: "192.0.2.1", Count: 10})
+	}
+	if listed, troubles := all(b), b.Troubles(byClientID); len(listed) != 1 || listed[0].Count != 600 || len(troubles) > 0 {
+		t.Errorf("got the problems %+v and the troubles %+v", listed, troubles)
+	}
+	if strings.Count(log.String(), "\n") != 1 {
+		t.Errorf("want one line in an hour, got:\n%s", log)
+	}
+}

@@ -58,7 +58,8 @@ const (
 )
 
 // Troubles returns the problems that were reported in the last three minutes, grouped by reason. It leaves out
-// those of the ignored devices. deviceName returns the name of a client's device, or "".
+// those of the ignored devices, and QueueUnreadable, for which a node of 0.6.0 would raise an alarm as for any problem
+// of KindQueue. deviceName returns the name of a client's device, or "".
 func (b *Registry) Troubles(deviceName func(client, user string) string, ignored ...string) (all []Trouble) {
 	if b == nil {
 		return nil
@@ -92,7 +93,7 @@ func (b *Registry) groupRecent(now time.Time, deviceName func(client, user strin
 				device, user = e.certificate.Name, e.certificate.Name
 			}
 		}
-		if e.lately < minReportCount(e.reason) || slices.Contains(ignored, device) {
+		if e.lately < minReportCount(e.reason) || e.reason == QueueUnreadable || slices.Contains(ignored, device) {
 			continue
 		}
 		groups = MergeTrouble(groups, TroubleOf(&Entry{

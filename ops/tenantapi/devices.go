@@ -146,7 +146,7 @@ func (s scope) problems(ctx context.Context, q problems.Query) (problems.List, e
 func (s scope) shortenProblem(p *problems.Problem) (isOwn bool) {
 	short := strings.NewReplacer(s.SystemPrefix, "", s.Prefix, "")
 	p.Client, p.Detail, p.Topic = s.shortClient(p.Client), short.Replace(p.Detail), short.Replace(p.Topic)
-	if p.Kind != problems.KindPermission {
+	if p.Kind != problems.KindPermission && p.Reason != problems.QueueDenied && p.Reason != problems.QueueUnreadable {
 		p.Detail = ""
 	}
 	return p.Client != ""

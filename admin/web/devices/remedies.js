@@ -174,6 +174,11 @@ export const remedies = {
     zh: '请通过命令行或 API 发布或取消它',
   },
   queue_denied: { pages: ['device'], cause: '客户端已无权读取，排队的消息已被删除', en: 'if that was not intended, correct the ACL rules and publish the messages again', zh: '如非有意，请更正 ACL 规则并重新发布这些消息' },
+  queue_unreadable: {
+    pages: ['device'], cause: '客户端订阅的范围超出其读取权限，排队的消息已被删除',
+    en: 'if it needs the deleted messages, correct its permissions and publish them again; otherwise narrow its subscription, which ends this report',
+    zh: '如果它需要被删除的消息，请更正其权限并重新发布；否则请缩小其订阅范围，此后不再报告',
+  },
   delayed_denied: { pages: ['device'], cause: '延迟消息到期前，其发布者已失去权限', zh: '如非有意，请恢复其权限并重新发布该消息' },
   history_unreadable: {
     pages: ['histories', 'nodes'], cause: '找不到 $history 订阅的起点',

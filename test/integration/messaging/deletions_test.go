@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -261,9 +262,9 @@ func TestDeletionsAreCountedAndReported(t *testing.T) {
 	}
 }
 
-// TestOnlyLostAccessIsAProblem has two clients that subscribe to everything and may read a part. One of them loses some of
+// TestOnlyLostAccessRaisesAnAlarm has two clients that subscribe to everything and may read a part. One of them loses some of
 // that part while it is offline. Both return on a node that has restarted since.
-func TestOnlyLostAccessIsAProblem(t *testing.T) {
+func TestOnlyLostAccessRaisesAnAlarm(t *testing.T) {
 	inprocess.Test(t, func(t *testing.T) {
 		c := harness.NewCluster(t, harness.Options{Nodes: 3})
 		first, other := c.Nodes[0], c.Nodes[1]
@@ -312,10 +313,19 @@ func TestOnlyLostAccessIsAProblem(t *testing.T) {
 				Count                  int
 			}
 		}
-		c.Ask(&list, "problems")
-		if got := list.Items; len(got) != 1 || got[0].Reason != "queue_denied" || got[0].Client != "narrowed" ||
-			got[0].Count != 2 || !strings.Contains(got[0].Detail, "plant/b") {
-			t.Errorf("got the problems %+v, want only the 2 messages to plant/b that narrowed could read", got)
+		want := []string{"narrowed queue_denied 2 topic plant/b", "narrowed queue_unreadable 4 topic", "steady queue_unreadable 2 topic secret"}
+		var got []string
+		harness.Await(t, harness.Patience, func() bool {
+			c.Ask(&list, "problems")
+			got = nil
+			for _, p := range list.Items {
+				got = append(got, fmt.Sprintf("%s %s %d %s", p.Client, p.Reason, p.Count, p.Detail))
+			}
+			slices.Sort(got)
+			return slices.EqualFunc(got, want, strings.HasPrefix)
+		}, func() string { return fmt.Sprintf("got the problems %q, want %q", got, want) })
+		if alarms := other.CLI("alarm", "list", "-o", "json"); strings.Contains(alarms, "queue_unreadable") {
+			t.Errorf("a wide subscription raises an alarm: %s", alarms)
 		}
 		harness.Says(t, other.CLI("device", "show", "narrowed"), "deleted because the client may not read them: 6")
 	})
