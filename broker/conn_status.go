@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
@@ -57,7 +58,8 @@ func (b *Broker) ClientStates(ids []string) []ClientState {
 	return out
 }
 
-// Subscriptions returns the subscriptions of a client that is connected to this node, sorted by filter.
+// Subscriptions returns the subscriptions of a client that is connected to this node, sorted by filter. It leaves out
+// the internal ones of an imported queue.
 func (b *Broker) Subscriptions(client string) []session.Subscription {
 	c := b.findClient(client)
 	if c == nil {
@@ -69,6 +71,7 @@ func (b *Broker) Subscriptions(client string) []session.Subscription {
 		out[i] = s.Subscription
 	}
 	b.subMu.Unlock()
+	out = slices.DeleteFunc(out, func(s session.Subscription) bool { return fsm.IsDeposit(s.Filter) })
 	slices.SortFunc(out, func(a, b session.Subscription) int { return strings.Compare(a.Filter, b.Filter) })
 	return out
 }

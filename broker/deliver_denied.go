@@ -56,7 +56,8 @@ func (d *deniedMessages) addSkipped(c *client, read *storeRead) {
 	for _, q := range read.denied {
 		m := q.Message
 		wasReadable := slices.ContainsFunc(former, func(r FormerRights) bool { return r.Until >= m.Stamp && r.MayReceive(m.Topic) })
-		d.add(c, m.Topic, wasReadable || deniesSubscriptions(c.permissions(), q))
+		isImported := fsm.IsDeposit(q.Subscriptions[0].Filter) // The other broker has permitted it.
+		d.add(c, m.Topic, wasReadable || isImported || deniesSubscriptions(c.permissions(), q))
 	}
 	read.denied = nil
 }

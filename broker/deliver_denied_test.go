@@ -6,6 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mochi-mqtt/server/v2/packets"
+
+	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/problems"
 )
 
@@ -36,5 +39,29 @@ func TestEveryDeniedQueuedMessageIsReported(t *testing.T) {
 			connect(t, n, 5, "s", persistent).wantOnly("site/temp")
 			n.wantProblems("queue_unreadable 2 topic site/power")
 		})
+	}
+}
+
+// An imported queue has an internal subscription, which looks like a shared one and which no rule allows.
+func TestDeniedImportedMessageIsReported(t *testing.T) {
+	for _, wasSent := range []bool{false, true} {
+		for qos := uint32(1); qos <= 2; qos++ {
+			runOnVirtualTime(t, fmt.Sprint(wasSent, qos), func(t *testing.T) {
+				n := newCluster(t, 1, Config{}).nodes[0]
+				n.Submit(&logpb.Item{Kind: &logpb.Item_SessionPut{SessionPut: &logpb.SessionPut{
+					Client: "s", Expiry: 3600, Remaining: 3600, Protocol: 5,
+					Subscriptions: []*logpb.Subscription{{Filter: "readings/#", Qos: qos}},
+					Deposits:      []*logpb.Deposit{{Topic: "readings/1", Qos: qos}},
+				}}}, ignore)
+				if wasSent {
+					s := connect(t, n, 5, "s", persistent)
+					s.expect(packets.Publish)
+					s.cut(n, "s")
+				}
+				n.c.denyReading("")
+				connect(t, n, 5, "s", persistent).wantOnly()
+				n.wantProblems("queue_denied 1 topic readings/1", "subscribe_denied 1 filter readings/#")
+			})
+		}
 	}
 }

@@ -79,7 +79,7 @@ func (m *mergedSubs) addOptions(s session.Subscription, durable bool) {
 		m.transient = max(m.transient, s.QoS+1)
 	}
 	m.keepRetain = m.keepRetain || s.RetainAsPublished
-	m.shared = m.shared || isSharedFilter(s.Filter)
+	m.shared = m.shared || isSharedFilter(s.Filter) && !fsm.IsDeposit(s.Filter)
 }
 
 // deliveryQoS returns the lower of msg's QoS and the subscriptions' highest, or 1 if forceQoS1 is set.

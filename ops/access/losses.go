@@ -164,13 +164,13 @@ func accessLossOf(client login.AccessPreview, subscriptions []string, now, next 
 	}
 	before, after := now.RightsOf(client.Who), next.RightsOf(client.Who)
 	loss.Publish = before.PublishLost(after)
-	for _, sub := range subscriptions {
+	for _, sub := range slices.DeleteFunc(slices.Clone(subscriptions), fsm.IsDeposit) {
 		_, filter, _ := topics.SplitShared(sub)
 		needs := []string{filter}
 		if _, inner, err := playback.Split(sub); err == nil {
 			needs = append(needs, inner)
 		}
-		isLost := func(f string) bool { return !fsm.IsDeposit(f) && before.MaySubscribe(f) && !after.MaySubscribe(f) }
+		isLost := func(f string) bool { return before.MaySubscribe(f) && !after.MaySubscribe(f) }
 		if isLost(sub) || slices.ContainsFunc(needs, isLost) {
 			loss.Subscribe = append(loss.Subscribe, sub)
 			continue

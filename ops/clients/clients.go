@@ -169,7 +169,7 @@ func (s *Service) FillTraffic(ctx context.Context, all []api.Connection) {
 func (s *Service) handleClientStates(_ context.Context, r clientsRequest) ([]broker.ClientState, error) {
 	all := s.Broker.ClientStates(r.Clients)
 	for i, state := range all {
-		all[i].Subscriptions = len(s.clientSubscriptions(state.Client))
+		all[i].Subscriptions = len(s.Broker.Subscriptions(state.Client))
 	}
 	return all, nil
 }

@@ -78,7 +78,7 @@ func toAPISubscription(stored *logpb.SessionSubscription) api.SessionSubscriptio
 // handleSubscriptions returns the subscriptions of a client that is connected to this node.
 func (s *Service) handleSubscriptions(_ context.Context, client string) ([]api.SessionSubscription, error) {
 	out, cursors := []api.SessionSubscription{}, s.Broker.ReplayCursors(client)
-	for _, sub := range s.clientSubscriptions(client) {
+	for _, sub := range s.Broker.Subscriptions(client) {
 		out = append(out, api.SessionSubscription{
 			Filter: sub.Filter, QoS: int(sub.QoS), NoLocal: sub.NoLocal, RetainAsPublished: sub.RetainAsPublished, ID: sub.ID,
 		})
@@ -87,11 +87,6 @@ func (s *Service) handleSubscriptions(_ context.Context, client string) ([]api.S
 		}
 	}
 	return out, nil
-}
-
-// clientSubscriptions returns the subscriptions of a client on this node, without those of an imported queue.
-func (s *Service) clientSubscriptions(client string) []session.Subscription {
-	return slices.DeleteFunc(s.Broker.Subscriptions(client), func(sub session.Subscription) bool { return fsm.IsDeposit(sub.Filter) })
 }
 
 // requireAdminIfInternal returns an error if the session belongs to a connector or an import and the
