@@ -72,14 +72,11 @@ var chineseCauses = map[string]string{ //nolint:gosec // translations, not crede
 	"the start of a $history subscription could not be found":                      "找不到 $history 订阅的起点",
 	"limit of 100 $history subscriptions per session reached":                      "已达到每个会话 100 个 $history 订阅的上限",
 	"too many topic levels":                                                        "主题层级过多",
-	"queue full, oldest messages dropped":                                          "队列已满，最早的消息被丢弃",
 	"messages of a share group deleted with a subscription or session":             "共享订阅组的消息随订阅或会话一起被删除",
 	"backlog of a share group full, oldest messages dropped":                       "共享订阅组的积压已满，最早的消息被丢弃",
 	"queued messages dropped because they exceeded queue.max_age or expired":       "排队消息超过 queue.max_age 或已过期，已被丢弃",
 	"no room for the queue of a removed user, messages dropped":                    "队列空间不足，已删除用户的排队消息被丢弃",
 	"publish refused, because a connector or share group is full":                  "连接器或共享订阅组的队列已满，消息发布被拒绝",
-	"tenant's quota for queues reached, oldest messages dropped":                   "已达到租户的队列配额，最早的消息被丢弃",
-	"cluster-wide queue limit reached, oldest messages dropped":                    "已达到集群的队列总上限，最早的消息被丢弃",
 	"slow consumer, messages dropped":                                              "订阅端消费过慢，消息被丢弃",
 	"QoS 0 messages dropped when the link to another node broke":                   "与其他节点的链路中断时，QoS 0 消息被丢弃",
 	"QoS 0 messages dropped while being forwarded to another node":                 "QoS 0 消息在转发到其他节点时被丢弃",
@@ -129,4 +126,8 @@ var chineseCauses = map[string]string{ //nolint:gosec // translations, not crede
 
 	"uses EMQX's $queue/ or client events, but compatibility.emqx is off": "使用了 EMQX 的 $queue/ 或客户端事件，但 compatibility.emqx 未开启",
 	"subscribed to a system topic of EMQX that is never published":        "订阅了永远不会发布的 EMQX 系统主题",
+
+	"queue full, oldest messages dropped; a connected client may still receive some":                        "队列已满，最早的消息被丢弃；在线的客户端仍可能收到其中一部分",
+	"tenant's quota for queues reached, oldest messages dropped; a connected client may still receive some": "已达到租户的队列配额，最早的消息被丢弃；在线的客户端仍可能收到其中一部分",
+	"cluster-wide queue limit reached, oldest messages dropped; a connected client may still receive some":  "已达到集群的队列总上限，最早的消息被丢弃；在线的客户端仍可能收到其中一部分",
 }

@@ -168,7 +168,7 @@ func TestAlarmsInBothLanguages(t *testing.T) {
 	}
 	want := []string{
 		"Certificate of listener tls on a needs renewal", "节点 a 的监听器 tls 需要更新证书", "节点 a 的监听器 tls 的证书将在 3 天后过期：请替换证书文件，节点会自动重新加载。",
-		"Messages are being dropped", "消息被丢弃", `1 台设备的 7 条消息被丢弃（队列已满，最早的消息被丢弃）：“%s”。处理建议：见仪表盘的“问题”页面（mqcluster problems）。`,
+		"Messages are being dropped", "消息被丢弃", `1 台设备的 7 条消息被丢弃（队列已满，最早的消息被丢弃；在线的客户端仍可能收到其中一部分）：“%s”。处理建议：见仪表盘的“问题”页面（mqcluster problems）。`,
 		"Backup failed: s3", "备份失败：s3", "任务 s3 的定时备份失败：“403”。下一次备份成功后，此告警即恢复。",
 	}
 	if !slices.Equal(got, want) {

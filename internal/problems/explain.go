@@ -264,7 +264,8 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 		return KindPermission, "too many topic levels", "use shorter topics, or raise limits.topic_levels"
 
 	case QueueFull:
-		return KindQueue, "queue full, oldest messages dropped", "find out why the client is offline or slow; if it is expected to be offline this long, enlarge the volumes, or raise queue.max_messages or queue.max_bytes with mqcluster setting set if they are set"
+		return KindQueue, "queue full, oldest messages dropped; a connected client may still receive some",
+			"find out why the client is offline or slow; if it is expected to be offline this long, enlarge the volumes, or raise queue.max_messages or queue.max_bytes with mqcluster setting set if they are set"
 	case ShareFull:
 		return KindQueue, "backlog of a share group full, oldest messages dropped", "find slow or offline members with " +
 			"mqcluster share show, and add workers; or raise queue.max_messages or queue.max_bytes with mqcluster setting set"
@@ -287,9 +288,10 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 		return KindQueue, "a message on which workers keep failing was set aside",
 			"inspect it with mqcluster share refused GROUP, and then use --retry or --clear"
 	case QueuesFull:
-		return KindQueue, "cluster-wide queue limit reached, oldest messages dropped", "end unused sessions with mqcluster session end, enlarge the volumes, or raise queue.total_messages and queue.total_bytes if they are set"
+		return KindQueue, "cluster-wide queue limit reached, oldest messages dropped; a connected client may still receive some",
+			"end unused sessions with mqcluster session end, enlarge the volumes, or raise queue.total_messages and queue.total_bytes if they are set"
 	case TenantFull:
-		return KindQueue, "tenant's quota for queues reached, oldest messages dropped",
+		return KindQueue, "tenant's quota for queues reached, oldest messages dropped; a connected client may still receive some",
 			"find out why the client is offline or slow, end the tenant's unused sessions, or raise the quota with mqcluster tenant set NAME --queue-bytes SIZE"
 	case QueueAged:
 		return KindQueue, "queued messages dropped because they exceeded queue.max_age or expired", "if subscribers need older messages, raise queue.max_age with mqcluster setting set"

@@ -188,7 +188,7 @@ export const remedies = {
   history_subscriptions: { pages: ['subscriptions'], cause: '已达到每个会话 100 个 $history 订阅的上限', zh: '取消客户端不再需要的订阅，或使用通配符' },
   topic_levels: { pages: ['user'], cause: '主题层级过多', zh: '使用更短的主题，或提高 limits.topic_levels' },
   queue_full: {
-    pages: ['queue', 'queueLimits'], cause: '队列已满，最早的消息被丢弃',
+    pages: ['queue', 'queueLimits'], cause: '队列已满，最早的消息被丢弃；在线的客户端仍可能收到其中一部分',
     en: 'find out why the client is offline or slow; if it is expected to be offline this long, enlarge the volumes, or raise queue.max_messages or queue.max_bytes if they are set',
     zh: '查明客户端离线或缓慢的原因；如果离线这么久属于正常情况，请扩大存储卷，或提高已设置的 queue.max_messages 或 queue.max_bytes',
   },
@@ -222,12 +222,12 @@ export const remedies = {
     zh: '找出组内缓慢或离线的成员，并增加成员；或提高 queue.max_messages 或 queue.max_bytes',
   },
   queues_full: {
-    pages: ['queues', 'totalLimits'], cause: '已达到集群的队列总上限，最早的消息被丢弃',
+    pages: ['queues', 'totalLimits'], cause: '已达到集群的队列总上限，最早的消息被丢弃；在线的客户端仍可能收到其中一部分',
     en: 'end the sessions that are no longer used, enlarge the volumes, or raise queue.total_messages and queue.total_bytes if they are set',
     zh: '结束不再使用的会话、扩大存储卷，或提高已设置的 queue.total_messages 和 queue.total_bytes',
   },
   tenant_full: {
-    pages: ['queue', 'tenants'], cause: '已达到租户的队列配额，最早的消息被丢弃',
+    pages: ['queue', 'tenants'], cause: '已达到租户的队列配额，最早的消息被丢弃；在线的客户端仍可能收到其中一部分',
     en: 'find out why the client is offline or slow, end the sessions that are no longer used, or raise the quota on the Tenants page',
     zh: '查明客户端离线或缓慢的原因、结束不再使用的会话，或在租户页面上提高配额',
   },
