@@ -200,7 +200,8 @@ func (q SessionSelection) AuditDetail() string {
 type SessionsEnded struct {
 	Change
 	Ended int `json:"ended"` // the number of sessions that were ended
-	// The number of messages that were queued for them; a message counts once for each filter that it matches.
+	// The number of messages that were queued for them; a message counts once for each filter that it matches. It includes
+	// the jobs of share groups that they were sent at QoS 2 and have not confirmed, which no other member may get.
 	Messages int `json:"queued_messages"`
 	// The number of sessions, of the user if one is given, that are connected or have not been offline for long enough.
 	Kept int `json:"kept"`

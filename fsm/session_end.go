@@ -3,9 +3,13 @@ package fsm
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"strings"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
 // IsInternal reports whether the session belongs to a connector, an import or a share group, and not to a client.
@@ -39,7 +43,12 @@ func applySessionsEnd(a *applier, c *logpb.SessionsEnd, r *Result) {
 		brief := SessionBrief{Client: client, User: s.rec.User, Node: s.rec.Owner, Address: s.rec.Address, Since: s.rec.Since}
 		if r.Found[i] = brief.IsSelectedBy(c, a.now); r.Found[i] {
 			count, err := s.countOwnQueue(a.db, s.subList())
-			r.Count, a.err = r.Count+count, cmp.Or(a.err, err)
+			jobsErr := s.eachBegunJob(a.db, func(_ string, isLost bool) {
+				if isLost {
+					count++
+				}
+			})
+			r.Count, a.err = r.Count+count, cmp.Or(a.err, err, jobsErr)
 			a.devices.recordSessionEnd(s, SessionEndedByOperator)
 			a.endSession(s)
 		}
@@ -63,6 +72,46 @@ func (s *Store) CountOwnQueues(clients []string) (total int, err error) {
 		}
 	}
 	return total, nil
+}
+
+// eachBegunJob calls f for each message of a share group whose QoS 2 delivery to s has begun. No other member may get it
+// [MQTT-4.8.2-5], so it is lost with the session unless the client has sent PUBREC. The caller holds the apply lock.
+func (s *sess) eachBegunJob(db pebble.Reader, f func(filter string, isLost bool)) (err error) {
+	if len(s.outbound) == 0 {
+		return nil
+	}
+	for _, n := range s.sharedSubs() {
+		err = cmp.Or(err, eachPosting(db, n.filter.id, max(n.since, s.cursorPos()), func(p session.Pos, _ []byte) (more bool, _ error) {
+			if o := s.outbound[p]; o != nil {
+				f(n.Filter, session.OutState(o.State) == session.OutSent)
+			}
+			return true, nil
+		}))
+	}
+	for _, o := range s.outbound { // A skipped message has no posting.
+		if o.Share != "" && !o.Qos1 && isSkipped(o) {
+			f(o.Share, session.OutState(o.State) == session.OutSent)
+		}
+	}
+	return err
+}
+
+// EachBegunJob is eachBegunJob for these sessions. It takes the apply lock, also for f, and may block on the disk.
+func (s *Store) EachBegunJob(clients []string, f func(filter string, isLost bool)) error {
+	v, err := s.view()
+	if err != nil {
+		return err
+	}
+	for some := range slices.Chunk(clients, maxSessionsPerLock) {
+		s.mu.Lock()
+		for _, client := range some {
+			if o := s.state.sessions[client]; o != nil {
+				err = cmp.Or(err, o.eachBegunJob(v.snap, f))
+			}
+		}
+		s.mu.Unlock()
+	}
+	return errors.Join(err, v.Close())
 }
 
 // CountShareMembers returns how many of these sessions are members of each share group, by its filter. It does not block.

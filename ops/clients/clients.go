@@ -33,6 +33,7 @@ type State interface {
 	CountOwnQueues(clients []string) (int, error)
 	CountShareMembers(clients []string) map[string]int
 	Counts() fsm.Counts
+	EachBegunJob(clients []string, f func(filter string, isLost bool)) error
 	EachSession(yield func(fsm.SessionBrief) bool)
 	Limits() fsm.Limits
 	Members() []*logpb.Member

@@ -31,7 +31,7 @@ func (s *Service) EndSession(ctx context.Context, client string) (api.Change, er
 			return api.Change{}, fault.Errorf(fault.Conflict, "session %q belongs to an import or a share group, and ends with it", client)
 		}
 	}
-	groups, err := s.shareGroupsOf([]string{client})
+	groups, _, err := s.shareGroupsOf([]string{client})
 	if err != nil {
 		return api.Change{}, err
 	}
@@ -66,11 +66,12 @@ func (s *Service) EndSessions(ctx context.Context, q api.SessionSelection) (out 
 	defer func() {
 		api.AuditSteps(ctx, prose.Count(out.Ended, "session")+", "+prose.Count(out.Messages, "queued message"))
 	}()
-	groups, err := s.shareGroupsOf(slices.Concat(batches...))
+	groups, lostJobs, err := s.shareGroupsOf(slices.Concat(batches...))
 	if err != nil {
 		return out, err
 	}
 	if q.DryRun {
+		out.Messages = lostJobs
 		out.Warn(s.shareWarnings(ctx, groups, func(g affectedGroup) bool { return g.losesAllMembers })...)
 		return out, s.countBatches(ctx, batches, &out)
 	}

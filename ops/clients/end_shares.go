@@ -16,16 +16,26 @@ const maxShareWarnings = 20
 // affectedGroup is a share group with members whose sessions are about to be ended.
 type affectedGroup struct {
 	filter          string
-	jobs            int // in its backlog, or held by a member
+	jobs            int // that are set aside if it ends, or below fsm.LevelV070 deleted
 	losesAllMembers bool
 }
 
-// shareGroupsOf returns the share groups in which these sessions are members, those with the most jobs first.
-func (s *Service) shareGroupsOf(clients []string) (groups []affectedGroup, _ error) {
+// shareGroupsOf returns the share groups in which these sessions are members, those with the most jobs first, and the
+// number of jobs that are deleted with the sessions.
+func (s *Service) shareGroupsOf(clients []string) (groups []affectedGroup, lost int, _ error) {
+	begun := map[string]int{}
+	err := s.Store.EachBegunJob(clients, func(filter string, isLost bool) {
+		if begun[filter]++; isLost {
+			lost++
+		}
+	})
+	if err != nil {
+		return nil, 0, err
+	}
 	for filter, members := range s.Store.CountShareMembers(clients) {
 		g, err := s.Store.ShareGroup(filter)
 		if err != nil {
-			return nil, err
+			return nil, 0, err
 		}
 		if g == nil {
 			continue
@@ -34,10 +44,13 @@ func (s *Service) shareGroupsOf(clients []string) (groups []affectedGroup, _ err
 		for _, m := range g.Members {
 			jobs += m.Held
 		}
+		if s.Store.Reached() >= fsm.LevelV070 {
+			jobs = max(jobs-begun[filter], 0) // A connected member may have finished some meanwhile.
+		}
 		groups = append(groups, affectedGroup{filter, jobs, members >= len(g.Members)})
 	}
 	slices.SortFunc(groups, func(a, b affectedGroup) int { return cmp.Or(b.jobs-a.jobs, cmp.Compare(a.filter, b.filter)) })
-	return groups, nil
+	return groups, lost, nil
 }
 
 // hasEnded reports whether a group has no members now. That differs from losesAllMembers if a worker has come or gone meanwhile.

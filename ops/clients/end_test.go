@@ -1,6 +1,7 @@
 package clients
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/test/support/opstest"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 func offlineSession(client, user, filter string) *logpb.Item {
@@ -167,5 +169,61 @@ func TestShareWarningsAreLimited(t *testing.T) {
 	got, err := svc.EndSessions(t.Context(), api.SessionSelection{User: "app"})
 	if err != nil || len(got.Warnings) != maxShareWarnings+1 || got.Warnings[maxShareWarnings] != fault.MoreSharesEnd.New(2, 6).Error() {
 		t.Errorf("got %q, %v", got.Warnings, err)
+	}
+}
+
+// A job whose QoS 2 delivery has begun goes to no other worker [MQTT-4.8.2-5], so it is not set aside either.
+func TestEndCountsBegunQoS2JobsAsDeleted(t *testing.T) {
+	const filter = "$share/g/jobs"
+	sent, received := &logpb.Out{State: uint32(session.OutSent)}, &logpb.Out{State: uint32(session.OutReceived)}
+	for name, c := range map[string]struct {
+		states            []*logpb.Out // of the first jobs that the worker holds
+		hasOtherMember    bool
+		deleted, setAside int
+	}{
+		"the last member":    {states: slices.Repeat([]*logpb.Out{sent}, 10), deleted: 10, setAside: 15},
+		"one of two members": {states: slices.Repeat([]*logpb.Out{sent}, 10), deleted: 10, hasOtherMember: true},
+		"after PUBREC":       {states: []*logpb.Out{sent, received, sent}, deleted: 2, setAside: 22},
+		"skipped":            {states: []*logpb.Out{{State: sent.State, Skipped: true}, sent}, deleted: 2, setAside: 23},
+		"skipped at QoS 1":   {states: []*logpb.Out{{State: sent.State, Skipped: true, Qos1: true}}, setAside: 25},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := opstest.NewNode(t)
+			svc := &Service{Store: n.Store, Cluster: n.Cluster, Changes: n.Changes}
+			n.MustPropose(&logpb.Item{Kind: &logpb.Item_Claim{Claim: &logpb.Claim{Client: "w1", User: "app", Expiry: session.Never, Window: 10}}})
+			epoch := n.Store.Session("w1").Epoch
+			n.MustPropose(&logpb.Item{Kind: &logpb.Item_Subscribe{Subscribe: &logpb.Subscribe{
+				Client: "w1", Epoch: epoch, Subscriptions: []*logpb.Subscription{{Filter: filter, Qos: 2}},
+			}}})
+			for range 25 {
+				n.MustPropose(&logpb.Item{Kind: &logpb.Item_AdminPublish{AdminPublish: &logpb.AdminPublish{Topic: "jobs", Qos: 2}}})
+			}
+			view := n.Store.View()
+			held, err := view.Queue(nil, "w1", 0, len(c.states))
+			require.NoError(t, errors.Join(err, view.Close()))
+			outbound := &logpb.Outbound{Client: "w1", Epoch: epoch}
+			for i, o := range c.states {
+				mark := &logpb.Out{Pos: uint64(held[i].Pos), PacketId: uint32(i + 1), State: o.State, Skipped: o.Skipped, Qos1: o.Qos1}
+				outbound.Marks = append(outbound.Marks, mark)
+			}
+			n.MustPropose(&logpb.Item{Kind: &logpb.Item_Outbound{Outbound: outbound}})
+			n.MustPropose(&logpb.Item{Kind: &logpb.Item_Release{Release: &logpb.Release{Client: "w1", Epoch: epoch}}})
+			warnings := []error{fault.ShareEnds.New(filter, c.setAside)}
+			if c.hasOtherMember {
+				n.MustPropose(offlineSession("w2", "other", filter))
+				warnings = nil
+			}
+			for _, dryRun := range []bool{true, false} {
+				asked := new(api.Asked)
+				got, err := svc.EndSessions(api.WithAsked(t.Context(), asked), api.SessionSelection{User: "app", DryRun: dryRun})
+				if err != nil || got.Messages != c.deleted || !slices.Equal(got.Warnings, fault.Texts(warnings)) ||
+					asked.Detail != fmt.Sprintf("1 session, %d queued messages", c.deleted) {
+					t.Errorf("dry run %t: %+v, %v, with the audit detail %q", dryRun, got, err, asked.Detail)
+				}
+			}
+			if g, err := n.Store.ShareGroup(filter); err != nil || int(g.Refused) != c.setAside {
+				t.Errorf("the group is %+v: %v", g, err)
+			}
+		})
 	}
 }

@@ -28,7 +28,9 @@ connects while the command runs. The time during which the whole cluster was dow
 count towards --away-for.
 
 A share group ends with its last member: its waiting jobs are set aside, and it receives no new
-ones. The command warns of each such group, also with --dry-run and before it asks.
+ones. The command warns of each such group, also with --dry-run and before it asks. A job that
+a worker was sent at QoS 2 and has not confirmed is deleted with its session, and counts as a
+queued message, because MQTT forbids giving it to another worker.
 
 The sessions of connectors, imports and share groups cannot be ended.`,
 		Example: `  mqcluster session end dev1
