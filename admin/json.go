@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/mqcluster/mqcluster/internal/units"
 )
 
 // bodyOptions add to the defaults of json/v2, which refuse duplicate names, trailing data and invalid UTF-8.
@@ -58,14 +60,20 @@ func checkNonzeroFields(text []byte, v reflect.Value) error {
 		return nil
 	}
 	for f, field := range v.Fields() {
-		if _, tagged := f.Tag.Lookup("nonzero"); !tagged || !field.IsZero() {
+		kind, tagged := f.Tag.Lookup("nonzero")
+		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+		if kind == "duration" { // The operation reports a text that is not a duration.
+			if d, err := units.ParseDuration(field.String()); err == nil && d < time.Millisecond {
+				return fmt.Errorf("the field %q must not be empty, 0 or null: specify a duration of at least 1ms, such as 90m or 30d", name)
+			}
+		}
+		if !tagged || !field.IsZero() {
 			continue
 		}
 		var members map[string]jsontext.Value
 		if err := json.Unmarshal(text, &members); err != nil {
 			return err
 		}
-		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 		for member := range members {
 			if strings.EqualFold(member, name) {
 				return fmt.Errorf("the field %q must not be empty, 0 or null: specify a value, or omit the field", name)

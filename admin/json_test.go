@@ -177,6 +177,7 @@ func FuzzUnmarshalBody(f *testing.F) {
 // An unset variable in a script must not widen what is deleted.
 func TestEmptySelectorsAreRefused(t *testing.T) {
 	share, sessions, skip := reflect.TypeFor[api.ShareSelection](), reflect.TypeFor[api.SessionSelection](), reflect.TypeFor[connector.Skip]()
+	retained := reflect.TypeFor[api.OldRetained]()
 	for _, tt := range []struct {
 		request       reflect.Type
 		text, refused string
@@ -185,13 +186,19 @@ func TestEmptySelectorsAreRefused(t *testing.T) {
 		{share, `{"Position":null}`, "position"},
 		{share, `{"position":0,"backlog":true}`, "position"},
 		{share, `{}`, ""},
-		{share, `{"up_to":0}`, ""}, // The dashboard sends this for all messages.
-		{share, `{"position":7,"up_to":0}`, ""},
+		{share, `{"up_to":0}`, "up_to"},
+		{share, `{"position":7,"up_to":9}`, ""},
 		{sessions, `{"user":"","away_for":"1s"}`, "user"},
 		{sessions, `{"user":null,"away_for":"1s"}`, "user"},
 		{sessions, `{"user":"app","away_for":""}`, "away_for"},
 		{sessions, `{"user":"app","dry_run":false}`, ""},
 		{sessions, `{"away_for":"1s"}`, ""},
+		{sessions, `{"away_for":"0"}`, "away_for"},
+		{sessions, `{"user":"app","away_for":"0s"}`, "away_for"},
+		{sessions, `{"away_for":"999us"}`, "away_for"},
+		{sessions, `{"away_for":"1ms"}`, ""},
+		{retained, `{"filter":"#","older_than":"0h"}`, "older_than"},
+		{retained, `{"filter":"#","older_than":"30d"}`, ""},
 		{skip, `{"count":0}`, "count"},
 		{skip, `{"name":"","up_to":0}`, ""},
 	} {

@@ -9,7 +9,8 @@ import (
 // A request is JSON. On the route of a resource, a field with the tag path:"name" comes from the path, and
 // one with query:"name" from the query string. The field with the tag path is also the subject of the
 // audit record. A field with the tag nonzero may be absent from the body, but not empty, 0 or null: it narrows
-// what an operation deletes, and an unset variable in a script must not select more.
+// what an operation deletes, and an unset variable in a script must not select more. With nonzero:"duration", a text
+// such as "0s" counts as 0, as does any duration below the millisecond in which cluster time is measured.
 
 // InQuery in a path stands for the query parameter of the same name, if there is one.
 const InQuery = "-"

@@ -178,8 +178,8 @@ type SessionPurged struct {
 type SessionSelection struct {
 	User string `json:"user,omitempty" nonzero:""` // end only the sessions of this user; it may be absent, but not empty
 	// End only sessions that have been offline for at least this duration of cluster time, such as 90m or 30d.
-	// It may be absent, but not empty.
-	AwayFor string `json:"away_for,omitempty" nonzero:""`
+	// It may be absent, but not empty or 0.
+	AwayFor string `json:"away_for,omitempty" nonzero:"duration"`
 	DryRun  bool   `json:"dry_run,omitempty"` // report what would happen, and change nothing
 }
 

@@ -34,8 +34,8 @@ func (f *bulkFlags) confirm(r *cli.Remote, plan any, text, objects string, count
 }
 
 // extendAge adds to the least age of a selection the time that a confirmation took. The selection then includes nothing that
-// was not counted, such as a fleet that lost its network meanwhile. age is the value of a DurationTextFlag.
+// was not counted, such as a fleet that lost its network meanwhile. age is the value of a DeletionAgeFlag.
 func extendAge(age string, elapsed time.Duration) string {
-	least, _ := units.ParseDuration(age) // It is 0 without the flag.
-	return units.FormatDuration(least + elapsed.Truncate(time.Millisecond))
+	least, _ := units.ParseDuration(age)                                                         // It is 0 without the flag.
+	return units.FormatDuration(max(least+elapsed.Truncate(time.Millisecond), time.Millisecond)) // The API refuses 0.
 }

@@ -19,7 +19,6 @@ func TestOlderNodeRefusesASelection(t *testing.T) {
 		"session end --away-for 7d --yes":        "POST /v1/sessions/end",
 		"session end --user app":                 "POST /v1/sessions/end",
 		"retained clear # --older-than 7d --yes": "POST /v1/retained/clear-old",
-		"retained clear # --older-than 0 --yes":  "POST /v1/retained/clear-old",
 		"retained clear # --dry-run":             "GET /v1/topics/retained",
 	} {
 		if _, errs, code := run(strings.Fields(command)...); code != 1 || !strings.Contains(errs, "does not support "+route) {
@@ -34,6 +33,8 @@ func TestUnclearSelectionIsAUsageError(t *testing.T) {
 	for _, command := range []string{
 		"session end", "session end dev1 --away-for 1h", "session end dev1 --dry-run", "session end --user= --away-for 1h --yes",
 		"session end --user app --away-for= --yes", "retained clear # --older-than=", "share refused g --clear --dry-run", "share purge --yes",
+		"session end --away-for 0 --yes", "session end --user app --away-for 0s --dry-run", "session end --away-for 1us --yes",
+		"retained clear # --older-than 0 --yes", "retained clear # --older-than 0s --dry-run",
 	} {
 		if _, errs, code := run(strings.Fields(command)...); code != 2 {
 			t.Errorf("%s: exit code %d: %s", command, code, errs)

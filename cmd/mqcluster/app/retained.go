@@ -146,7 +146,7 @@ message expires. A message that is replaced while the command runs is kept.`,
 		Example: `  mqcluster retained clear 'plant/old/#'
   mqcluster retained clear 'ota/#' --older-than 90d --dry-run`,
 	}
-	cmd.Flags().Var(cli.DurationTextFlag(&q.OlderThan), "older-than", "delete only messages of at least this age, such as 90d")
+	cmd.Flags().Var(cli.DeletionAgeFlag(&q.OlderThan), "older-than", "delete only messages of at least this age, such as 90d")
 	bulk.addTo(cmd, "the messages")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		q.Filter = args[0]

@@ -38,7 +38,7 @@ The sessions of connectors, imports and share groups cannot be ended.`,
 	}
 	f := cmd.Flags()
 	f.StringVar(&q.User, "user", "", "end the offline sessions of this user")
-	f.Var(cli.DurationTextFlag(&q.AwayFor), "away-for", "end the sessions whose clients have been offline for at least this long, such as 30d")
+	f.Var(cli.DeletionAgeFlag(&q.AwayFor), "away-for", "end the sessions whose clients have been offline for at least this long, such as 30d")
 	bulk.addTo(cmd, "what --user and --away-for select")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := cli.NotEmpty(cmd, "user"); err != nil {

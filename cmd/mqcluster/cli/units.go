@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"math"
 	"strconv"
 	"time"
@@ -60,6 +61,17 @@ func DurationTextFlag(text *string) pflag.Value {
 		d, err := units.ParseDuration(given)
 		*text = units.FormatDuration(d)
 		return err
+	}}
+}
+
+// DeletionAgeFlag is DurationTextFlag for the age from which a command deletes. It refuses 0, which would select everything.
+func DeletionAgeFlag(text *string) pflag.Value {
+	flag := DurationTextFlag(text)
+	return flagValue{flag.Type(), flag.String, func(given string) error {
+		if d, err := units.ParseDuration(given); err == nil && d < time.Millisecond {
+			return errors.New("would select everything: use at least 1ms, such as 90m or 30d")
+		}
+		return flag.Set(given)
 	}}
 }
 

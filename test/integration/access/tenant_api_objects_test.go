@@ -72,6 +72,14 @@ func (o *ownedObjects) publish(topic string, retain bool) api.Published {
 func (o *ownedObjects) addDelayed()  { o.position = o.publish("$delayed/3600/"+o.topic, false).Position }
 func (o *ownedObjects) addRetained() { o.publish(o.topic, true) }
 
+// aged returns a function that adds an object which a deletion by age selects.
+func aged(add func()) func() {
+	return func() {
+		add()
+		time.Sleep(20 * time.Millisecond) // The least age that such a request may name is 1ms.
+	}
+}
+
 // storedNames returns the objects of a tenant as the park names them.
 func (o *ownedObjects) storedNames() *ownedObjects {
 	stored := *o
@@ -147,7 +155,7 @@ func (o *ownedObjects) trafficCalls() map[string]tenantCall {
 		"ShowSession":      {request: o.offline, shows: o.marker},
 		"KickClient":       {request: o.online, prepare: o.addOnline},
 		"EndSession":       {request: o.offline, prepare: o.addOffline},
-		"EndSessions":      {request: api.SessionSelection{AwayFor: "0s"}, shows: `"ended":1`, prepare: o.addOffline},
+		"EndSessions":      {request: api.SessionSelection{AwayFor: "1ms"}, shows: `"ended":1`, prepare: aged(o.addOffline)},
 		"PurgeSession":     {request: o.offline, prepare: o.addOffline},
 		"QueuedMessages":   {request: api.QueueQuery{Client: o.offline}, shows: o.marker},
 		"Receipts":         {request: api.ReceiptQuery{Client: o.offline}, shows: o.topic},
@@ -162,7 +170,7 @@ func (o *ownedObjects) trafficCalls() map[string]tenantCall {
 		"PutRetained":      {request: message},
 		"DeleteRetained":   {request: o.topic, prepare: o.addRetained},
 		"ClearRetained":    {request: o.topic, prepare: o.addRetained},
-		"ClearOldRetained": {request: api.OldRetained{Filter: o.topic, OlderThan: "0s"}, shows: `"cleared":1`, prepare: o.addRetained},
+		"ClearOldRetained": {request: api.OldRetained{Filter: o.topic, OlderThan: "1ms"}, shows: `"cleared":1`, prepare: aged(o.addRetained)},
 		"ListDelayed":      {request: api.DelayedQuery{}, shows: o.marker},
 		"ClearOverdue":     {request: "#"},
 		"PublishOverdue":   {request: "#"},
