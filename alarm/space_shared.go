@@ -58,10 +58,8 @@ func commandToList(sessions []fsm.QueueHolder) string {
 	if !slices.ContainsFunc(sessions, func(h fsm.QueueHolder) bool { return h.ID.Tenant != last.ID.Tenant }) {
 		flags = tenantFlag(last.ID.Tenant)
 	}
-	if last.AwayFor >= time.Minute {
+	if last.AwayFor >= time.Second {
 		flags += "--away-for " + roundAbsence(last.AwayFor) + " "
-	} else if last.AwayFor >= time.Second {
-		flags += "--away-for 1s "
 	}
 	return "mqcluster session list " + flags + "--sort bytes"
 }

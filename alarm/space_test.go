@@ -332,6 +332,15 @@ func TestMemoryAlarmNamesAbandonedSessions(t *testing.T) {
 	}
 }
 
+func TestAdvisedCommandSelectsTheSessionsOfTheAlarm(t *testing.T) {
+	for away, want := range map[time.Duration]string{0: "1s", 5 * time.Second: "1s", 59 * time.Second: "1s", time.Minute: "1m", 11 * time.Minute: "10m"} {
+		_, remedy := DescribeSessions(&fsm.SessionSet{Count: 40, User: "dev", Since: 1e12, AwayFor: away})
+		if !strings.Contains(remedy, "(mqcluster session end --user dev --away-for "+want+")") {
+			t.Errorf("away for %v: %s", away, remedy)
+		}
+	}
+}
+
 func TestSessionLimitIsWatchedOnlyIfSet(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.leave("erp", "", "t")

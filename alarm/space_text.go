@@ -208,10 +208,10 @@ func remedyForSessions(set *fsm.SessionSet) phrase {
 		flags+"--away-for "+roundAbsence(set.AwayFor))
 }
 
-// roundAbsence rounds d down to a value for --away-for. It is at least a minute, to spare a client that is reconnecting.
+// roundAbsence rounds d down to a value for --away-for. It is at least a second, which has passed when the command is run.
 func roundAbsence(d time.Duration) string {
-	rounded := "1m"
-	for _, step := range []string{"10m", "1h", "6h", "1d", "7d", "30d"} {
+	rounded := "1s"
+	for _, step := range []string{"1m", "10m", "1h", "6h", "1d", "7d", "30d"} {
 		if length, _ := units.ParseDuration(step); d >= length { // The steps are valid.
 			rounded = step
 		}
