@@ -61,7 +61,8 @@ var (
 	ShareUnused = declare(noKind, "share_unused",
 		"no member has joined share group %q: check that the name is as in the workers' filter, $share/NAME/FILTER", "name")
 	ShareEnds = declare(noKind, "share_ends", "share group %.200q ends with its last member: its waiting jobs (%s) are set aside, "+
-		"and it receives no new jobs until a worker subscribes again", "filter", "jobs")
+		"and it receives no new jobs until a worker subscribes again; an operator of the cluster can then retry them (mqcluster share refused --retry %s)",
+		"filter", "jobs", "group")
 	ShareEndsWithLoss = declare(noKind, "share_ends_with_loss", "share group %.200q ends with its last member: its waiting jobs (%s) are deleted, "+
 		"and it receives no new jobs until a worker subscribes again", "filter", "jobs")
 	MoreSharesEnd     = declare(noKind, "more_shares_end", "more share groups (%s) end in the same way, with their waiting jobs (%s)", "groups", "jobs")

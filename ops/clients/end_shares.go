@@ -5,8 +5,10 @@ import (
 	"context"
 	"slices"
 
+	"github.com/mqcluster/mqcluster/alarm/prose"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/mqtt/topics"
 	"github.com/mqcluster/mqcluster/ops/listing"
 )
 
@@ -61,18 +63,18 @@ func (s *Service) hasEnded(group affectedGroup) bool {
 
 // shareWarnings names the groups for which ends returns true, with their jobs.
 func (s *Service) shareWarnings(ctx context.Context, groups []affectedGroup, ends func(affectedGroup) bool) (warnings []error) {
-	code, namespace := fault.ShareEnds, listing.Namespace(ctx, s.Store.Policy())
-	if s.Store.Reached() < fsm.LevelV070 {
-		code = fault.ShareEndsWithLoss
-	}
+	namespace := listing.Namespace(ctx, s.Store.Policy())
 	moreGroups, moreJobs := 0, 0
 	for _, g := range groups {
 		switch filter, isVisible := namespace.Short(g.filter); {
 		case !isVisible || !ends(g):
-		case len(warnings) < maxShareWarnings:
-			warnings = append(warnings, code.New(filter, g.jobs))
-		default:
+		case len(warnings) == maxShareWarnings:
 			moreGroups, moreJobs = moreGroups+1, moreJobs+g.jobs
+		case s.Store.Reached() < fsm.LevelV070:
+			warnings = append(warnings, fault.ShareEndsWithLoss.New(filter, g.jobs))
+		default:
+			name, _, _ := topics.SplitShared(g.filter) // The share commands take a tenant's group by its stored name.
+			warnings = append(warnings, fault.ShareEnds.New(filter, g.jobs, prose.LastArgument(name, "GROUP")))
 		}
 	}
 	if moreGroups > 0 {

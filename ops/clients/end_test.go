@@ -135,10 +135,10 @@ func TestEndNamesTheShareGroupsThatEnd(t *testing.T) {
 			t.Errorf("%s: %q, %v; want %q", step, got.Warnings, err, want)
 		}
 	}
-	busy, idle := fault.ShareEnds.New("$share/busy/busy", 40), fault.ShareEnds.New("$share/idle/idle", 0)
+	busy, idle := fault.ShareEnds.New("$share/busy/busy", 40, "busy"), fault.ShareEnds.New("$share/idle/idle", 0, "idle")
 
 	got, err := svc.EndSessions(t.Context(), api.SessionSelection{User: "app", DryRun: true})
-	check("the dry run", got.Change, err, busy, idle, fault.ShareEnds.New("$share/returns/returns", 0))
+	check("the dry run", got.Change, err, busy, idle, fault.ShareEnds.New("$share/returns/returns", 0, "returns"))
 
 	proposals := 0
 	n.BeforePropose = func() error {
@@ -156,7 +156,21 @@ func TestEndNamesTheShareGroupsThatEnd(t *testing.T) {
 	change, err := svc.EndSession(t.Context(), "f")
 	check("one of two members", change, err)
 	change, err = svc.EndSession(t.Context(), "g")
-	check("the last member", change, err, fault.ShareEnds.New("$share/mixed/mixed", 3))
+	check("the last member", change, err, fault.ShareEnds.New("$share/mixed/mixed", 3, "mixed"))
+}
+
+func TestShareWarningGivesTheFullNameOfATenantsGroup(t *testing.T) {
+	const stored = "$share/$acme:tg/tenants/acme/jobs"
+	n := opstest.NewNode(t)
+	svc := &Service{Store: n.Store, Cluster: n.Cluster, Changes: n.Changes}
+	n.MustPropose(&logpb.Item{Kind: &logpb.Item_TenantPut{TenantPut: &logpb.TenantPut{Name: "acme", Prefix: "tenants/acme/"}}})
+	n.MustPropose(offlineSession("$tenant/acme/w", "app", stored))
+	for tenant, filter := range map[string]string{"": stored, "acme": "$share/tg/jobs"} {
+		got, err := svc.EndSessions(api.WithTenant(t.Context(), tenant), api.SessionSelection{User: "app", DryRun: true})
+		if want := fault.ShareEnds.New(filter, 0, "'$acme:tg'").Error(); err != nil || !slices.Equal(got.Warnings, []string{want}) {
+			t.Errorf("for tenant %q: %q, %v; want %q", tenant, got.Warnings, err, want)
+		}
+	}
 }
 
 func TestShareWarningsAreLimited(t *testing.T) {
@@ -208,7 +222,7 @@ func TestEndCountsBegunQoS2JobsAsDeleted(t *testing.T) {
 			}
 			n.MustPropose(&logpb.Item{Kind: &logpb.Item_Outbound{Outbound: outbound}})
 			n.MustPropose(&logpb.Item{Kind: &logpb.Item_Release{Release: &logpb.Release{Client: "w1", Epoch: epoch}}})
-			warnings := []error{fault.ShareEnds.New(filter, c.setAside)}
+			warnings := []error{fault.ShareEnds.New(filter, c.setAside, "g")}
 			if c.hasOtherMember {
 				n.MustPropose(offlineSession("w2", "other", filter))
 				warnings = nil

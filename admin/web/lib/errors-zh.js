@@ -293,7 +293,7 @@ export const chinese = {
   drain_keeps_leader: '没有其他就绪的投票节点，{node} 将继续担任主节点。',
   drain_leaves_one: '将只剩 {node} 为客户端提供服务。',
   share_order_per_filter: '该组有多个过滤器，消息只在各个过滤器内部保持顺序。如需整体有序，请只用一个过滤器',
-  share_ends: '共享订阅组“{filter}”随最后一个成员一起结束：等待中的 {jobs} 个任务被搁置，在工作进程重新订阅之前，该组不会收到新任务',
+  share_ends: '共享订阅组“{filter}”随最后一个成员一起结束：等待中的 {jobs} 个任务被搁置，在工作进程重新订阅之前，该组不会收到新任务。之后集群的运维人员可以重试这些任务（mqcluster share refused --retry {group}）',
   share_ends_with_loss: '共享订阅组“{filter}”随最后一个成员一起结束：等待中的 {jobs} 个任务被删除，在工作进程重新订阅之前，该组不会收到新任务',
   more_shares_end: '另有 {groups} 个共享订阅组同样结束，它们共有 {jobs} 个等待中的任务',
   share_unused: '还没有成员加入共享订阅组“{name}”。请检查名称是否与工作进程的过滤器 $share/组名/过滤器 一致',

@@ -111,3 +111,15 @@ func TestSessionEndShowsTheShareGroupsThatEnd(t *testing.T) {
 		}
 	}
 }
+
+func TestSharePurgePointsToWhatIsSetAside(t *testing.T) {
+	run := verbsWith(t, strings.NewReader(""), func(o *api.Operations) {
+		o.ShowShare = func(_ context.Context, name string) (api.ShareGroup, error) {
+			return api.ShareGroup{Name: name, ShareBacklog: api.ShareBacklog{Refused: 25}}, nil
+		}
+	})
+	const want = "25 messages that the group has set aside: see mqcluster share refused '$acme:g'"
+	if _, errs, code := run("share", "purge", "$acme:g", "--yes"); code != 0 || !strings.Contains(errs, want) {
+		t.Errorf("exit code %d: %s", code, errs)
+	}
+}

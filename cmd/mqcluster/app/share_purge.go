@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mqcluster/mqcluster/alarm/prose"
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/api/connector"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
@@ -30,6 +31,10 @@ set aside. Name a tenant's group in full, such as '$acme:billing'.`,
 		g, err := c.ShowShare(ctx, args[0])
 		if err != nil {
 			return err
+		}
+		if g.Refused > 0 {
+			r.Warn(fmt.Sprintf("this keeps the %s that the group has set aside: see mqcluster share refused %s",
+				connectors.CountMessages(int(g.Refused)), prose.LastArgument(g.Name, "GROUP")))
 		}
 		return confirm.discardCounted(cmd, r, int(g.Waiting), "waiting in share group "+cli.Printable(g.Name), func(ctx context.Context, c *api.Client) error {
 			return settleRefused(ctx, r, c.DiscardShareRefused, api.ShareSelection{Name: g.Name, Backlog: true}, "discarded")
