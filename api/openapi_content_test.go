@@ -167,3 +167,16 @@ func TestOpenAPIEnumeratesTheConstants(t *testing.T) {
 		t.Errorf("only %d blocks of constants were found", blocks)
 	}
 }
+
+func TestOpenAPIHasAFieldOnlyOnTheRouteThatTakesIt(t *testing.T) {
+	document, _ := decodedDocument(t)
+	for action, want := range map[string]bool{"discard": true, "retry": false} {
+		o := document
+		for _, name := range []string{"paths", "/v1/shares/{name}/" + action, "post", "requestBody", "content", MediaTypeJSON, "schema", "properties"} {
+			o = member(o, name)
+		}
+		if o["position"] == nil || (o["backlog"] != nil) != want {
+			t.Errorf("%s has the fields %v", action, o)
+		}
+	}
+}

@@ -100,6 +100,9 @@ func (d *openAPIBuilder) addFields(t reflect.Type, r *Endpoint, properties objec
 		if name = cmp.Or(name, f.Name); !f.IsExported() || name == "-" || r.isInPath(f) || properties[name] != nil {
 			continue
 		}
+		if !strings.HasSuffix(r.Path, f.Tag.Get("only")) { // The other routes with this request type refuse the field.
+			continue
+		}
 		c := d.commentOf(t, f.Name)
 		schema := d.addEnum(d.schema(f.Type), c.Enum)
 		if schema["description"] = c.Text; schema["x-extensible-enum"] != nil {
