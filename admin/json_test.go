@@ -186,8 +186,8 @@ func TestEmptySelectorsAreRefused(t *testing.T) {
 		{share, `{"Position":null}`, "position"},
 		{share, `{"position":0,"backlog":true}`, "position"},
 		{share, `{}`, ""},
-		{share, `{"up_to":0}`, "up_to"},
-		{share, `{"position":7,"up_to":9}`, ""},
+		{share, `{"up_to":0}`, ""}, // The dashboard sends this for all messages.
+		{share, `{"position":7,"up_to":0}`, ""},
 		{sessions, `{"user":"","away_for":"1s"}`, "user"},
 		{sessions, `{"user":null,"away_for":"1s"}`, "user"},
 		{sessions, `{"user":"app","away_for":""}`, "away_for"},

@@ -89,7 +89,7 @@ type ShareRefused struct {
 type ShareSelection struct {
 	Name     string `json:"name,omitempty" path:"name"`    // the NAME in $share/NAME/FILTER
 	Position uint64 `json:"position,omitempty" nonzero:""` // the position of one message, never 0; absent: all of them
-	UpTo     uint64 `json:"up_to,omitempty" nonzero:""`    // up_to from the previous response, if its more field was true; never 0
+	UpTo     uint64 `json:"up_to,omitempty"`               // up_to from the previous response, if its more field was true
 	// Discard all messages that wait for a member, instead of the refused ones. Those that members hold are kept.
 	Backlog bool `json:"backlog,omitempty" only:"/discard"`
 }

@@ -43,12 +43,12 @@ export async function remove(c) {
 
 /**
  * Repeats a request about rejected messages until none is left, and returns their number.
- * @param {(upTo?: number) => Promise<Schema<'ConnectorMoved'>>} step
+ * @param {(upTo: number) => Promise<Schema<'ConnectorMoved'>>} step
  */
 export async function moveAll(step) {
   let messages = 0, upTo = 0;
   for (;;) {
-    const moved = await step(upTo || undefined); // The API refuses 0.
+    const moved = await step(upTo);
     messages += moved.messages;
     upTo = moved.up_to;
     if (moved.kept) toast(tn(moved.kept, '{n} message cannot be retried.', '{n} messages cannot be retried.'), true);
