@@ -192,8 +192,8 @@ type RetainedMessage struct {
 
 // OldRetained selects retained messages by their age.
 type OldRetained struct {
-	Filter    string `json:"filter"`                        // required; the topic filter
-	OlderThan string `json:"older_than" nonzero:"duration"` // required; the least age in cluster time, such as 90m or 30d, and never 0
+	Filter    string `json:"filter"`                                  // required; the topic filter
+	OlderThan string `json:"older_than,omitempty" nonzero:"duration"` // required; the least age in cluster time, such as 90m or 30d, and never 0
 }
 
 func (q OldRetained) AuditSubject() string { return q.Filter }
