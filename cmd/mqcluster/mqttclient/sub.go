@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -39,6 +40,7 @@ type subscriber struct {
 	expiry     time.Duration
 	verbose    bool
 	payloadOut io.Writer
+	subscribed bool // the broker has acknowledged the subscription in the current session
 
 	mu       sync.Mutex
 	printed  int
@@ -126,7 +128,7 @@ var errWaitExpired = errors.New("the -W timeout expired")
 func (s *subscriber) reconnectLoop(ctx context.Context, d *Dialer, options sessionOptions) error {
 	retry, failures := backoff.Policy{First: minReconnectDelay, Max: maxReconnectDelay}, 0
 	for first := true; ; first = false {
-		err := s.runConnection(ctx, d, options, first)
+		err := s.runConnection(ctx, d, options)
 		switch lost := errors.As(err, new(connLostError)); {
 		case errors.Is(context.Cause(ctx), errWaitExpired):
 			return errWaitExpired
@@ -150,7 +152,7 @@ func (e connLostError) Unwrap() error { return e.error }
 
 // runConnection connects, subscribes if needed, and blocks until the connection ends. It returns nil once
 // sub has finished printing.
-func (s *subscriber) runConnection(ctx context.Context, d *Dialer, options sessionOptions, first bool) error {
+func (s *subscriber) runConnection(ctx context.Context, d *Dialer, options sessionOptions) error {
 	s.mu.Lock()
 	s.release = make(chan struct{})
 	s.acksDue = 0
@@ -167,8 +169,9 @@ func (s *subscriber) runConnection(ctx context.Context, d *Dialer, options sessi
 		s.awaitAcks(c)
 		c.disconnect(free)
 	}
-	if first || !c.sessionPresent {
-		if err := s.subscribe(ctx, c); err != nil {
+	if !s.subscribed || !c.sessionPresent {
+		err := s.subscribe(ctx, c)
+		if s.subscribed = err == nil; err != nil {
 			end()
 			return err
 		}
@@ -201,8 +204,9 @@ func (s *subscriber) subscribe(ctx context.Context, c *connection) error {
 		}
 	}
 	if err != nil {
-		if cause := c.cause.Load(); cause != nil {
-			return connLostError{*cause} // before its SUBACK
+		// paho reports the cause only after it has failed the request.
+		if c.cause.Load() != nil || errors.Is(err, paho.ErrConnectionLost) || errors.As(err, new(*net.OpError)) {
+			return connLostError{c.closeCause()}
 		}
 		return fmt.Errorf("the broker did not acknowledge the subscription: %w", err)
 	}

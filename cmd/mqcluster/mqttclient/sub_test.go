@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 // serveSession accepts one connection, resumes a session that is owed messages
@@ -101,4 +102,43 @@ func TestSubAcknowledgesWhatItPrinted(t *testing.T) {
 			t.Errorf("QoS %s: %s", test.qos, diff)
 		}
 	}
+}
+
+// The session that the next connection resumes may lack the subscription, so sub must send it again.
+func TestSubSurvivesALossBeforeSuback(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer listener.Close()
+	serve := func(isAnswered bool) error {
+		conn, err := listener.Accept()
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		for err == nil {
+			var p *packets.ControlPacket
+			switch p, err = packets.ReadPacket(conn); {
+			case err != nil:
+			case p.Type == packets.CONNECT:
+				_, err = (&packets.Connack{SessionPresent: isAnswered}).WriteTo(conn)
+			case p.Type == packets.SUBSCRIBE && isAnswered:
+				_, ackErr := (&packets.Suback{PacketID: p.PacketID(), Reasons: []byte{0}}).WriteTo(conn)
+				_, err = (&packets.Publish{Topic: "t", Payload: []byte("back")}).WriteTo(conn)
+				err = errors.Join(ackErr, err)
+			case p.Type == packets.SUBSCRIBE, p.Type == packets.DISCONNECT:
+				return nil
+			}
+		}
+		return err
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- errors.Join(serve(false), serve(true)) }()
+	var out, errs bytes.Buffer
+	app := &cli.Console{In: strings.NewReader(""), Out: &out, Err: &errs}
+	port := strconv.Itoa(listener.Addr().(*net.TCPAddr).Port)
+	args := []string{"-h", "127.0.0.1", "-p", port, "--plaintext", "-i", "x", "-c", "-t", "t", "-C", "1", "-W", "30s"}
+	if code := app.Run(t.Context(), func() *cobra.Command { return SubCommand(app) }, args); code != 0 || out.String() != "back\n" {
+		t.Fatalf("exit code %d, %q, %s", code, out.String(), errs.String())
+	}
+	require.NoError(t, <-ended)
 }
