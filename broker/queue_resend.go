@@ -2,7 +2,6 @@ package broker
 
 import (
 	"errors"
-	"slices"
 
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/mqtt/session"
@@ -33,14 +32,14 @@ func resendQoS2(c *client, m outMessage) {
 // resendTrimmed queues the copies of q that an earlier connection sent. A trim has dropped q since this connection claimed
 // the session. The caller holds mu.
 func resendTrimmed(c *client, q *fsm.Queued, read *storeRead) {
-	isSent := func(out session.Out) bool { return out.State == session.OutSent }
-	for _, out := range c.out.resumed[q.Pos] {
-		if isSent(out) {
+	states := c.out.resumed[q.Pos]
+	delete(c.out.resumed, q.Pos)
+	for _, out := range states {
+		if out.State == session.OutSent {
 			c.pushMessage(trimmedMessage(out, q.Message, read))
+		} else {
+			c.out.addResumed(out)
 		}
-	}
-	if states, ok := c.out.resumed[q.Pos]; ok {
-		c.out.resumed[q.Pos] = slices.DeleteFunc(states, isSent)
 	}
 }
 

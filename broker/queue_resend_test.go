@@ -87,22 +87,29 @@ func testRetainedQoS2IsReplacedBeforeItsState(t *testing.T) {
 	s.wantMessages("image", "new")
 }
 
+// sendMixedSizes leaves small and large QoS 2 messages in flight to "s" on the first node. It returns their publisher, which
+// is on the second node, and the packets that "s" got.
+func sendMixedSizes(t *testing.T, c *cluster) (p *peer, sent []*packets.Packet) {
+	t.Helper()
+	s, p := connect(t, c.nodes[0], 5, "s", persistent).subscribe(sub("t", 2)), connect(t, c.nodes[1], 5, "p")
+	for _, size := range []int{1, 600_000, 2, 700_000, 3} {
+		p.publish("t", strings.Repeat("x", size), 2, false)
+		sent = append(sent, s.expect(packets.Publish))
+	}
+	return p, sent
+}
+
 // The messages on disk need more than the budget, and the small ones must not overtake them.
 func TestTrimmedQoS2MessagesAreResentInOrder(t *testing.T) {
 	onVirtualTime(t, testTrimmedQoS2MessagesAreResentInOrder)
 }
 func testTrimmedQoS2MessagesAreResentInOrder(t *testing.T) {
 	c := newCluster(t, 2, Config{MaxBacklog: fleetBudget})
-	s, p := connect(t, c.nodes[0], 5, "s", persistent).subscribe(sub("t", 2)), connect(t, c.nodes[1], 5, "p")
-	var first []*packets.Packet
-	for _, size := range []int{1, 600_000, 2, 700_000, 3} {
-		p.publish("t", strings.Repeat("x", size), 2, false)
-		first = append(first, s.expect(packets.Publish))
-	}
+	p, first := sendMixedSizes(t, c)
 	c.trimAll()
 	c.crash(c.nodes[0])
 	p.publish("t", "next", 1, false)
-	s = connect(t, c.nodes[1], 5, "s", persistent)
+	s := connect(t, c.nodes[1], 5, "s", persistent)
 	for _, m := range first {
 		s.wantResent(t, m)
 	}
@@ -116,18 +123,13 @@ func TestQoS2MessagesTrimmedAfterTheClaimAreResentInOrder(t *testing.T) {
 }
 func testQoS2MessagesTrimmedAfterTheClaimAreResentInOrder(t *testing.T) {
 	c := newCluster(t, 2, Config{MaxBacklog: fleetBudget})
-	s, p := connect(t, c.nodes[0], 5, "s", persistent).subscribe(sub("t", 2)), connect(t, c.nodes[1], 5, "p")
-	var first []*packets.Packet
-	for _, size := range []int{1, 600_000, 2, 700_000, 3} {
-		p.publish("t", strings.Repeat("x", size), 2, false)
-		first = append(first, s.expect(packets.Publish))
-	}
+	p, first := sendMixedSizes(t, c)
 	c.crash(c.nodes[0])
 	var turns []func()
 	for range cap(c.nodes[1].broker.reads.queueTurns) {
 		turns = append(turns, takeTurn(c.nodes[1].broker.reads.queueTurns))
 	}
-	s = connectRaw(t, c.nodes[1], 5, "s", persistent)
+	s := connectRaw(t, c.nodes[1], 5, "s", persistent)
 	synctest.Wait()
 	c.trimAll()
 	p.publish("t", "next", 1, false)
