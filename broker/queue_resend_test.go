@@ -124,19 +124,20 @@ func TestQoS2MessagesTrimmedAfterTheClaimAreResentInOrder(t *testing.T) {
 func testQoS2MessagesTrimmedAfterTheClaimAreResentInOrder(t *testing.T) {
 	c := newCluster(t, 2, Config{MaxBacklog: fleetBudget})
 	p, first := sendMixedSizes(t, c)
-	c.crash(c.nodes[0])
 	var turns []func()
 	for range cap(c.nodes[1].broker.reads.queueTurns) {
 		turns = append(turns, takeTurn(c.nodes[1].broker.reads.queueTurns))
 	}
 	s := connectRaw(t, c.nodes[1], 5, "s", persistent)
-	synctest.Wait()
-	c.trimAll()
+	s.wantConnack(0)
+	before := c.nodes[1].store.Cursor("s")
+	if c.trimAll(); c.nodes[1].store.Cursor("s") <= before {
+		t.Fatal("the trim has dropped nothing")
+	}
 	p.publish("t", "next", 1, false)
 	for _, end := range turns {
 		end()
 	}
-	s.wantConnack(0)
 	for _, m := range first {
 		s.wantResent(t, m)
 	}
