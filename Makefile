@@ -6,10 +6,14 @@ SHELL := bash
 .DEFAULT_GOAL := help
 MAKEFLAGS += --no-builtin-rules
 
-# Build a static, reproducible binary. The tests use the same flags, so that both
-# share one build cache.
+# Without this, the compiler, the linters and the tests spend a quarter of their CPU time on garbage collection.
+# The limit keeps the largest of them from growing to five times their data. Tests that measure memory do not get it.
+fewer_collections = GOGC=400 GOMEMLIMIT=3GiB
+
+# Build a static, reproducible binary. The tests use the same flags, so that both share one build cache.
+# The linker drops the debugging information, so the compiler need not write it.
 export CGO_ENABLED ?= 0
-export GOFLAGS += -trimpath -buildvcs=false
+export GOFLAGS += -trimpath -buildvcs=false -gcflags=all=-dwarf=false '-toolexec=env $(fewer_collections)'
 
 GO ?= go
 BIN := bin
@@ -137,9 +141,6 @@ expensive_tests = ^($(shell awk '/^[a-z]/ { print $$2 }' test/expensive.txt | pa
 # The tests with whole nodes, of both layers, one package at a time.
 whole_nodes = -p 1 $(integration_packages) ./test/e2e
 e2e = MQCLUSTER_BIN=$(abspath $(PROGRAM)) WEED_BIN=$(abspath $(WEED))
-# Tests that do not measure memory spend a quarter of their CPU time on garbage collection without this.
-# The limit keeps the largest of them from growing to five times their data.
-fewer_collections = GOGC=400 GOMEMLIMIT=3GiB
 # The long proofs explore new seeds, unless TEST_SEED gives one.
 new_seed = TEST_SEED=$${TEST_SEED:-random}
 # $(call conda,directory,package): install a program from conda-forge.
@@ -309,15 +310,15 @@ smoke: build ## run one end-to-end test with real processes
 
 .PHONY: race
 race: valid-pkgs ## run the unit tests with the race detector (needs a C compiler); PKGS, RUN
-	CGO_ENABLED=1 $(call gotest,-race -timeout 15m $(test_flags) $(call units,$(PKGS)),race)
+	CGO_ENABLED=1 $(fewer_collections) $(call gotest,-race -timeout 15m $(test_flags) $(call units,$(PKGS)),race)
 
 .PHONY: race-quick
 race-quick: ## run the short form of the core's unit tests with the race detector (needs a C compiler); RACE_PKGS=./... for all
-	CGO_ENABLED=1 $(call gotest,-race -short -timeout 30m -skip '$(RACE_SKIP)' $(TESTFLAGS) $(call units,$(RACE_PKGS)),race)
+	CGO_ENABLED=1 $(fewer_collections) $(call gotest,-race -short -timeout 30m -skip '$(RACE_SKIP)' $(TESTFLAGS) $(call units,$(RACE_PKGS)),race)
 
 .PHONY: race-integration
 race-integration: ## run some integration tests with the race detector (needs a C compiler); RACE_INTEGRATION
-	CGO_ENABLED=1 $(call gotest,-race -count=1 -timeout 30m -run '$(RACE_INTEGRATION)' $(TESTFLAGS) \
+	CGO_ENABLED=1 $(fewer_collections) $(call gotest,-race -count=1 -timeout 30m -run '$(RACE_INTEGRATION)' $(TESTFLAGS) \
 	  $(addprefix ./test/integration/,access cluster messaging),race-integration)
 
 .PHONY: releases
@@ -684,7 +685,7 @@ vet: ## run go vet
 
 .PHONY: lint
 lint: $(TOOLS)/golangci-lint $(TOOLS)/buf ## run the linters configured in .golangci.yml and buf.yaml
-	$(TOOLS)/golangci-lint run ./...
+	$(fewer_collections) $(TOOLS)/golangci-lint run ./...
 	$(TOOLS)/buf lint
 
 .PHONY: gen

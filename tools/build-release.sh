@@ -16,10 +16,10 @@ build() (
   source=$(mktemp -d)
   trap 'rm -rf "$source"' EXIT
   git archive "$1" | tar -x -C "$source"
-  # The cache is keyed by the commit alone, so the caller's build settings must not reach the binary. With -trimpath,
-  # packages that two revisions have in common are compiled once. The tests know the version as "previous".
-  GOFLAGS='' GOOS='' GOARCH='' GOWORK=off CGO_ENABLED=0 go build -C "$source" -trimpath -buildvcs=false \
-    -ldflags '-s -w -X main.version=v0.0.1-previous' -o "$2.new" ./cmd/mqcluster
+  # The cache is keyed by the commit alone, so the caller's build settings must not reach the binary. The flags are the
+  # Makefile's, so that packages that two revisions have in common are compiled once. The tests know the version as "previous".
+  GOFLAGS='' GOOS='' GOARCH='' GOWORK=off CGO_ENABLED=0 GOGC=400 go build -C "$source" -trimpath -buildvcs=false \
+    -gcflags=all=-dwarf=false -ldflags '-s -w -X main.version=v0.0.1-previous' -o "$2.new" ./cmd/mqcluster
   mv "$2.new" "$2"
 )
 
