@@ -16,20 +16,21 @@ import (
 
 // A package's compiled archive may be bytesPerSourceByte times as large as its source, plus an allowance for the
 // generic types that it uses. Most packages use less than half of the default allowance, and the largest users
-// leave a tenth of their limit for new versions of Go. A field of type *fsm.Store adds about 7 MB.
+// leave a tenth of their limit for new versions of Go. A field of type *fsm.Store adds about 5 MB.
+// The sizes are those without debugging information, as make builds.
 const (
-	bytesPerSourceByte = 20
-	defaultAllowanceMB = 6.5
+	bytesPerSourceByte = 15
+	defaultAllowanceMB = 5.0
 )
 
 // allowancesMB lists the packages that have to reach the store's engine or a whole node.
 var allowancesMB = map[string]float64{
-	"fsm":                  12, // holds Pebble
-	"node":                 20, // connects all components
-	"bootstrap":            11, // opens the store of a stopped node
-	"cmd/mqcluster/app":    16, // calls node.Open
-	"test/harness":         11, // changes records in the Pebble files of a stopped node
-	"test/support/opstest": 11, // opens a store for the tests of services
+	"fsm":                  9,  // holds Pebble
+	"node":                 15, // connects all components
+	"bootstrap":            8,  // opens the store of a stopped node
+	"cmd/mqcluster/app":    12, // calls node.Open
+	"test/harness":         8,  // changes records in the Pebble files of a stopped node
+	"test/support/opstest": 8,  // opens a store for the tests of services
 }
 
 const archiveAdvice = `Go compiles the methods of every generic type that a package can reach again in that package, also through
@@ -43,8 +44,9 @@ See "Build time" in docs/internals/architecture.md.`
 
 // Compile time follows the size of the compiler's output, which does not depend on how busy the machine is.
 func TestCompiledPackagesStaySmall(t *testing.T) {
-	// With the environment of the test's own build, this finds the archives in the build cache.
-	cmd := exec.CommandContext(t.Context(), "go", "list", "-export", "-f", `{{if .GoFiles}}{{.ImportPath}} {{.Export}}{{end}}`, "./...")
+	// Under make, this finds the archives of the test's own build in the build cache.
+	cmd := exec.CommandContext(t.Context(), "go", "list", "-export", "-gcflags=all=-dwarf=false",
+		"-f", `{{if .GoFiles}}{{.ImportPath}} {{.Export}}{{end}}`, "./...")
 	var stderr strings.Builder
 	cmd.Dir, cmd.Stderr = root, &stderr
 	out, err := cmd.Output()
