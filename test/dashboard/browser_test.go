@@ -41,9 +41,10 @@ type browser struct {
 }
 
 // chromium starts the browser that all tests share. It accepts any certificate, because those of
-// the tests come from a CA that it does not know.
+// the tests come from a CA that it does not know. The headless shell comes first: it has no windows and toolbars of its
+// own, which take half of the full browser's CPU time. Debian's script for it would leave it running when it is killed.
 var chromium = sync.OnceValues(func() (context.Context, error) {
-	for _, name := range []string{"chromium", "chromium-browser", "google-chrome"} {
+	for _, name := range []string{"/usr/lib/chromium/chromium-headless-shell", "chromium", "chromium-browser", "google-chrome"} {
 		path, err := exec.LookPath(name)
 		if err != nil {
 			continue
@@ -56,7 +57,7 @@ var chromium = sync.OnceValues(func() (context.Context, error) {
 		afterAll = append(afterAll, func() error { cancel(); stop(); return nil })
 		return ctx, chromedp.Do(ctx)
 	}
-	return nil, fmt.Errorf("cannot find Chromium: install Debian's package chromium: %w", exec.ErrNotFound)
+	return nil, fmt.Errorf("cannot find Chromium: install Debian's package chromium-headless-shell: %w", exec.ErrNotFound)
 })
 
 // reportViolations turns a violation of the Content Security Policy into a script error.
