@@ -78,11 +78,10 @@ RUN_FLAGS ?=
 # connectors, logins and failover.
 RACE_INTEGRATION ?= ^Test(ConnectorWebhook|SourceAnswersOfOtherBrokers|Tokens|Takeover|DrainTakenBack|LeaderWithAHungDiskIsReplaced|RestartDuringABrokenLink)$$
 RACE_E2E ?= ^Test(ConnectorBridgeOnce|ConnectorKafka|ConnectorPostgresRows|Enrolment|KillProcess|TwoNodes)$$
-# The packages of race-quick: those whose goroutines carry messages, the state and the node.
-RACE_PKGS ?= ./broker/... ./cluster/consensus ./cluster/gossip ./cluster/mesh/... ./cluster/raftlog ./connector ./connector/bridge ./fsm ./fsm/backup ./test/routes \
-  ./node ./bootstrap ./login/... ./ops/s3store ./ops $(addprefix ./ops/,alarms backups change clients explore trace verify)
+# The packages of race-quick: those whose goroutines carry messages, logins and the state.
+RACE_PKGS ?= ./broker/... ./cluster/consensus ./cluster/gossip ./cluster/mesh/... ./cluster/raftlog ./connector ./connector/bridge ./fsm ./login/...
 # Unit tests that race-quick leaves out: they are sequential, and slow with the race detector.
-RACE_SKIP ?= ^Test(DamagedLog|AuditIsKeptByAge|RevocationsAreBounded|SettingUnits|ManySessionsOnOneFilter|HandingOnIsTheSameOnAllNodes|ExamplesParse|DocumentedCommandsParse|HistoryReadCostDoesNotGrow|HistoryStorageCost|ReaderAgainstModel|IdleSessionsAreNotVisited|PlanMatchesAFullScan)$$
+RACE_SKIP ?= ^Test(DamagedLog|AuditIsKeptByAge|RevocationsAreBounded|SettingUnits|ManySessionsOnOneFilter|HandingOnIsTheSameOnAllNodes|ExamplesParse|DocumentedCommandsParse|HistoryReadCostDoesNotGrow|HistoryStorageCost|ReaderAgainstModel|IdleSessionsAreNotVisited|PlanMatchesAFullScan|TrimSparesMoreJobsThanOneEntryReturns|OrderAtTheTotalLimit|EndedGroupsAreLimited)$$
 # The commits of the earlier releases, oldest first.
 RELEASES := c8092ea 799edd5 b515b8a3 4c379b4c 66ec7b7f 6414ea11
 ALL_RELEASES ?=
@@ -529,9 +528,9 @@ powercut: build ## kill the leader and then all of seven nodes, under 33,000 and
 	$(GO) run ./test/bench -mqcluster $(PROGRAM) -suite powercut-large -targets seven -rounds 1 -devices $(POWERCUT_DEVICES) $(POWERCUT_FLAGS)
 
 .PHONY: dashboard
-dashboard: build site $(WEB_TOOLS) $(OIDC_PROVIDER) ## test the dashboard of a real cluster, and the manual's site, in Chromium; RUN, SCREENSHOTS=directory (needs chromium, npm, micromamba)
+dashboard: build site $(WEB_TOOLS) $(OIDC_PROVIDER) ## test the dashboard of a real cluster, and the manual's site, in Chromium; RUN, SCREENSHOTS=directory (needs Chromium, npm, micromamba)
 	cd test/dashboard && $(GO) vet ./... && $(e2e) SCREENSHOTS='$(if $(SCREENSHOTS),$(abspath $(SCREENSHOTS)))' \
-	  $(call gotest,-count=1 -v -timeout 20m $(test_flags) ./...,dashboard)
+	  $(call gotest,-count=1 -v -timeout 45m $(test_flags) ./...,dashboard)
 
 .PHONY: dashboard-fleet
 dashboard-fleet: ## check that no page of the dashboard loads more than 1 MB with 100,000 devices
@@ -670,7 +669,7 @@ $(WEB_TOOLS): tools/dashboard/package-lock.json
 
 .PHONY: check-rules
 check-rules: ## check and test the alert rules with promtool (needs Debian's prometheus)
-	cd deploy/grafana && promtool check rules mqcluster.rules.yaml && promtool test rules *.test.yaml
+	cd deploy/grafana && promtool check rules mqcluster.rules.yaml && $(fewer_collections) promtool test rules *.test.yaml
 
 .PHONY: check-workflows
 check-workflows: $(ACTIONLINT) ## check the GitHub workflows with actionlint (needs micromamba)

@@ -94,11 +94,15 @@ func defaultStages(t *testing.T) []string {
 	return strings.Fields(m[1])
 }
 
+// TestLongStageListsExistingTests: the default stages skip a listed name in every package, so it must name one test.
 func TestLongStageListsExistingTests(t *testing.T) {
-	e2e := testSource(t, "test/e2e/*_test.go")
-	for line := range strings.Lines(read(t, ".ci/long")) {
-		if name := strings.TrimSpace(line); !strings.HasPrefix(name, "#") && !strings.Contains(e2e, "\nfunc "+name+"(") {
-			t.Errorf(".ci/long lists %q, which is no end-to-end test", name)
+	all, e2e, expensive := allTestSource(t), testSource(t, "test/e2e/*_test.go"), read(t, "test/expensive.txt")
+	for _, name := range captures(regexp.MustCompile(`(?m)^([^#\n].*)$`), read(t, ".ci/long")) {
+		declaration := "\nfunc " + name + "("
+		if n := strings.Count(all, declaration); n != 1 {
+			t.Errorf(".ci/long lists %q, which is the name of %d tests", name, n)
+		} else if !strings.Contains(e2e, declaration) && !strings.Contains(expensive, " "+name+"\n") {
+			t.Errorf(".ci/long lists %q, which is neither an end-to-end test nor in test/expensive.txt", name)
 		}
 	}
 }
