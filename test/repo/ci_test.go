@@ -96,13 +96,14 @@ func defaultStages(t *testing.T) []string {
 
 // TestLongStageListsExistingTests: the default stages skip a listed name in every package, so it must name one test.
 func TestLongStageListsExistingTests(t *testing.T) {
-	all, e2e, expensive := allTestSource(t), testSource(t, "test/e2e/*_test.go"), read(t, "test/expensive.txt")
+	all, expensive := allTestSource(t), read(t, "test/expensive.txt")
+	withProcesses := testSource(t, "test/e2e/*_test.go") + testSource(t, "test/dashboard/*_test.go")
 	for _, name := range captures(regexp.MustCompile(`(?m)^([^#\n].*)$`), read(t, ".ci/long")) {
 		declaration := "\nfunc " + name + "("
 		if n := strings.Count(all, declaration); n != 1 {
 			t.Errorf(".ci/long lists %q, which is the name of %d tests", name, n)
-		} else if !strings.Contains(e2e, declaration) && !strings.Contains(expensive, " "+name+"\n") {
-			t.Errorf(".ci/long lists %q, which is neither an end-to-end test nor in test/expensive.txt", name)
+		} else if !strings.Contains(withProcesses, declaration) && !strings.Contains(expensive, " "+name+"\n") {
+			t.Errorf(".ci/long lists %q, which is not in test/e2e, test/dashboard or test/expensive.txt", name)
 		}
 	}
 }
