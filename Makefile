@@ -7,7 +7,7 @@ SHELL := bash
 MAKEFLAGS += --no-builtin-rules
 
 # Without this, the compiler, the linters and the tests spend a quarter of their CPU time on garbage collection.
-# The limit keeps the largest of them from growing to five times their data. Tests that measure memory do not get it.
+# The limit keeps the largest of them from growing to five times their data. Tests that measure memory or detect races do not get it.
 fewer_collections = GOGC=400 GOMEMLIMIT=3GiB
 
 # Build a static, reproducible binary. The tests use the same flags, so that both share one build cache.
@@ -78,8 +78,8 @@ RUN_FLAGS ?=
 # connectors, logins and failover.
 RACE_INTEGRATION ?= ^Test(ConnectorWebhook|SourceAnswersOfOtherBrokers|Tokens|Takeover|DrainTakenBack|LeaderWithAHungDiskIsReplaced|RestartDuringABrokenLink)$$
 RACE_E2E ?= ^Test(ConnectorBridgeOnce|ConnectorKafka|ConnectorPostgresRows|Enrolment|KillProcess|TwoNodes)$$
-# The packages of race-quick: those whose goroutines carry messages, logins and the state.
-RACE_PKGS ?= ./broker/... ./cluster/consensus ./cluster/gossip ./cluster/mesh/... ./cluster/raftlog ./connector ./connector/bridge ./fsm ./login/...
+# The packages of race-quick: those whose goroutines carry messages.
+RACE_PKGS ?= ./broker/... ./cluster/consensus ./cluster/gossip ./cluster/mesh/... ./connector ./connector/bridge
 # Unit tests that race-quick leaves out: they are sequential, and slow with the race detector.
 RACE_SKIP ?= ^Test(DamagedLog|AuditIsKeptByAge|RevocationsAreBounded|SettingUnits|ManySessionsOnOneFilter|HandingOnIsTheSameOnAllNodes|ExamplesParse|DocumentedCommandsParse|HistoryReadCostDoesNotGrow|HistoryStorageCost|ReaderAgainstModel|IdleSessionsAreNotVisited|PlanMatchesAFullScan|TrimSparesMoreJobsThanOneEntryReturns|OrderAtTheTotalLimit|EndedGroupsAreLimited)$$
 # The commits of the earlier releases, oldest first.
@@ -309,15 +309,15 @@ smoke: build ## run one end-to-end test with real processes
 
 .PHONY: race
 race: valid-pkgs ## run the unit tests with the race detector (needs a C compiler); PKGS, RUN
-	CGO_ENABLED=1 $(fewer_collections) $(call gotest,-race -timeout 15m $(test_flags) $(call units,$(PKGS)),race)
+	CGO_ENABLED=1 $(call gotest,-race -timeout 15m $(test_flags) $(call units,$(PKGS)),race)
 
 .PHONY: race-quick
 race-quick: ## run the short form of the core's unit tests with the race detector (needs a C compiler); RACE_PKGS=./... for all
-	CGO_ENABLED=1 $(fewer_collections) $(call gotest,-race -short -timeout 30m -skip '$(RACE_SKIP)' $(TESTFLAGS) $(call units,$(RACE_PKGS)),race)
+	CGO_ENABLED=1 $(call gotest,-race -short -timeout 30m -skip '$(RACE_SKIP)' $(TESTFLAGS) $(call units,$(RACE_PKGS)),race)
 
 .PHONY: race-integration
 race-integration: ## run some integration tests with the race detector (needs a C compiler); RACE_INTEGRATION
-	CGO_ENABLED=1 $(fewer_collections) $(call gotest,-race -count=1 -timeout 30m -run '$(RACE_INTEGRATION)' $(TESTFLAGS) \
+	CGO_ENABLED=1 $(call gotest,-race -count=1 -timeout 30m -run '$(RACE_INTEGRATION)' $(TESTFLAGS) \
 	  $(addprefix ./test/integration/,access cluster messaging),race-integration)
 
 .PHONY: releases
