@@ -230,7 +230,7 @@ func (c *cluster) judge() *judge.Report {
 		c.fail("%d QoS 2 jobs were lost with their members' sessions, but only %d were reported", lost, reported)
 	}
 	if !report.OK() {
-		c.fail("the clients complain: %s", report)
+		c.fail("the clients complain: %s: %s\n%s", report.Violations[0].Rule, report.Violations[0].Text, report)
 	}
 	return report
 }

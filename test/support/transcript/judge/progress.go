@@ -39,6 +39,7 @@ func (c *check) longestWait(from, to time.Duration) (longest time.Duration, caus
 		switch {
 		case e.Kind == transcript.Lost && e.Reason == transcript.TakenOver:
 			delete(holders, e.Client)
+			maps.DeleteFunc(open, func(_ string, sent transcript.Event) bool { return sent.Transcript == e.Transcript })
 		case e.Kind == transcript.ConnectSent && holders[e.Client] != e.Transcript:
 			holders[e.Client] = e.Transcript
 			maps.DeleteFunc(open, func(_ string, sent transcript.Event) bool { return sent.Client == e.Client })

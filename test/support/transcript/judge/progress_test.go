@@ -55,3 +55,19 @@ func TestProgressOfClientsThatShareAnID(t *testing.T) {
 		}
 	}
 }
+
+// A client can send after its rival's CONNECT, be taken over, and then rest until progress is no longer due.
+func TestProgressOfAClientThatRestsAfterATakeover(t *testing.T) {
+	const s = time.Second
+	for reason, want := range map[byte]time.Duration{transcript.TakenOver: 0, 0: 8 * s} {
+		c := check{events: []transcript.Event{
+			{At: 11 * s, Kind: transcript.ConnectSent, Transcript: "p", Client: "x"},
+			{At: 12 * s, Kind: transcript.ConnectSent, Transcript: "q", Client: "x"},
+			{At: 12 * s, Kind: transcript.PublishSent, Transcript: "p", Client: "x", Message: "m", QoS: 1, Due: 12 * s},
+			{At: 13 * s, Kind: transcript.Lost, Transcript: "p", Client: "x", Reason: reason},
+		}}
+		if wait, _ := c.longestWait(10*s, 20*s); wait != want {
+			t.Errorf("after a connection ended with %#x, the wait is %v, want %v", reason, wait, want)
+		}
+	}
+}
